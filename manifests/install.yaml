@@ -1915,6 +1915,35 @@ spec:
                       maxLength: 63
                     description: 'Labels of the PodMonitor, by which Prometheus selects it, such as release:
                       prometheus. They come on top of those that the operator was installed with.'
+              commonMetadata:
+                type: object
+                description: Labels and annotations of every object that the operator creates for the
+                  cluster, and of its claims and backup Jobs. Pods do not get them, so a change replaces
+                  no pod. Fields for one object, such as service.labels, take precedence. Keys that begin
+                  with parti.dev/ are reserved.
+                properties:
+                  labels:
+                    type: object
+                    maxProperties: 32
+                    additionalProperties:
+                      type: string
+                      maxLength: 63
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                    x-kubernetes-validations:
+                    - rule: self.all(key, !key.startsWith('parti.dev/'))
+                      message: keys that begin with parti.dev/ are reserved for the operator
+                    description: 'Labels, such as team: shop. The operator''s own are kept: app.kubernetes.io/name,
+                      instance, component and managed-by.'
+                  annotations:
+                    type: object
+                    maxProperties: 32
+                    additionalProperties:
+                      type: string
+                      maxLength: 2048
+                    x-kubernetes-validations:
+                    - rule: self.all(key, !key.startsWith('parti.dev/'))
+                      message: keys that begin with parti.dev/ are reserved for the operator
+                    description: Annotations, such as the address of the team.
               topologySpread:
                 type: string
                 enum:

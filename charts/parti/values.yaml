@@ -102,6 +102,8 @@ securityContext:
   capabilities:
     drop: [ALL]
 
+# -- Labels of every object of the chart, besides the chart's. The operator's pods get `podLabels` instead.
+commonLabels: {}
 # -- Labels of the operator's pods, besides the chart's.
 podLabels: {}
 # -- Annotations of the operator's pods.

@@ -134,6 +134,9 @@ spec:
   monitoring:
     podMonitor: true
     podMonitorLabels: {release: prometheus}
+  commonMetadata:
+    labels: {team: orders}
+    annotations: {example.com/contact: orders@example.com}
   topologySpread: default
   paused: false
   template:

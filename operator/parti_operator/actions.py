@@ -10,11 +10,11 @@ A destructive action cannot be undone. A plan contains one only if it is based o
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from parti_operator.observed import CertificateRole, Intent, KubeObject
-from parti_operator.spec.values import DeclaredItem, Policy
+from parti_operator.spec.values import CommonMetadata, DeclaredItem, Policy
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,13 +54,17 @@ class ApplyChild(_Action):
 
 @dataclass(frozen=True, slots=True)
 class WriteCertificate(_Action):
-    """Write a certificate Secret. If `signs` is empty, keep the certificate and update the CAs."""
+    """Write a certificate Secret. If `signs` is empty, keep the certificate and update the CAs.
+
+    If `trusted` is empty too, write only the metadata.
+    """
 
     secret: str
     role: CertificateRole
     signs: str  # The digest that identifies the CA that is to sign the new certificate.
     trusted: tuple[str, ...]  # digests of the CAs to put into ca.crt
     version: str  # resourceVersion of the observed Secret; "" if it must not exist
+    metadata: CommonMetadata = field(default_factory=CommonMetadata)
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +119,8 @@ class LabelClaim(_Action):
     uid: str
     labels: Mapping[str, str]
     annotations: Mapping[str, str]
+    # A merge patch of the metadata, if keys from the claim template must go. An apply keeps those.
+    patch: KubeObject = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

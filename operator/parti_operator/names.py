@@ -49,6 +49,8 @@ ROLLOUT_SLOT_ANNOTATION: Final = f"{GROUP}/turn"
 REFRESH_ANNOTATION: Final = f"{GROUP}/refresh"
 # On the TLS mode ConfigMap: a copy of the mode that the operator wrote.
 TLS_MODE_ANNOTATION: Final = f"{GROUP}/tls-mode"
+# On claims and Secrets: the `spec.commonMetadata` that they were given, as JSON.
+COMMON_METADATA_ANNOTATION: Final = f"{GROUP}/common-metadata"
 # Set by users on the operator's CA Secret to request a new CA.
 RENEW_CA_ANNOTATION: Final = f"{GROUP}/renew-ca"
 # Set by users on a PartiCluster.

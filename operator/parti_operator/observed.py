@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, NamedTuple, TypeAlias
 
-from parti_operator.spec.values import ClusterSpec, Policy
+from parti_operator.spec.values import ClusterSpec, CommonMetadata, Policy
 
 KubeObject: TypeAlias = Mapping[str, Any]
 
@@ -86,6 +86,8 @@ class StatefulSetSeen:
     claim_cluster_id: str = ""  # the cluster ID label in the volume claim template
     current_revision: str = ""  # the last revision with which all pods were ready
     falls_back: bool = False  # created pods get `current_revision` instead of the newest
+    # The common metadata in the volume claim templates.
+    claim_metadata: CommonMetadata = field(default_factory=CommonMetadata)
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +214,7 @@ class SecretSeen:
     authorities: tuple[str, ...] = ()  # digests of the CAs in ca.crt
     issuer: str = ""  # digest of the CA that signed tls.crt; "" if none of them did
     due: bool = False  # the certificate is due for renewal
+    metadata: CommonMetadata = field(default_factory=CommonMetadata)  # as last written
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,6 +23,7 @@ EVERYTHING: Mapping[str, Any] = {
         {"name": "ZONE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
     ],
     "resources": {"requests": {"cpu": 1}, "limits": {"cpu": 2, "memory": "1Gi"}},
+    "commonLabels": {"cost-center": "7"},
     "podLabels": {"team": "orders"},
     "podAnnotations": {"example/scrape": "false"},
     "priorityClassName": "high",

@@ -121,6 +121,7 @@ def _claim(name: str, size: str = "1Gi") -> dict[str, Any]:
 
 TAKEN = (
     Creation("a derived drain", {"timeouts": {"patience": "5m", "handover": "2m"}}),
+    Creation("common labels", {"commonMetadata.labels": {"example.com/team": "shop", "a": ""}}),
     Creation("load by time", {"placement.loadBy": "time"}),
     Creation("a gateway", _GATEWAY),
     Creation(
@@ -185,6 +186,11 @@ REFUSED_BY_SCHEMA = (
         {"backup": {"schedule": "0 0 3 * * *", "claimName": "backups"}},
         "spec.backup.schedule",
     ),
+    Creation(
+        "a label with a space",
+        {"commonMetadata.labels": {"team": "web shop"}},
+        "spec.commonMetadata.labels",
+    ),
     Creation("a key in a URL", {"restore": {"url": "s3://a:b@c/d"}}, "spec.restore.url"),
     Creation("no template", {"template": None}, "spec.template: Required value"),
     Creation("no containers", {"template.spec.containers": None}, "containers: Required value"),
@@ -224,6 +230,15 @@ REFUSED_BY_SCHEMA = (
 )
 
 REFUSED_BY_RULES = (
+    *(
+        Creation(
+            f"a reserved key in common {field}",
+            {f"commonMetadata.{field}": {"parti.dev/cluster": "a"}},
+            "reserved for the operator",
+            by_rule=True,
+        )
+        for field in ("labels", "annotations")
+    ),
     Creation(
         "a gRPC gateway with hooks for partitions",
         {**_GATEWAY, "gateway.protocol": "grpc", "gateway.partitionsPath": "/partitions"},

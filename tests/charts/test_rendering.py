@@ -411,3 +411,20 @@ def test_a_section_that_is_null_is_left_out_or_refused_with_its_name() -> None:
 def test_the_operators_pods_avoid_each_other_unless_the_user_has_rules(rules, is_added) -> None:
     template = chart.one(chart.rendered(rules), "Deployment")["spec"]["template"]
     check_affinity(template, rules, is_added=is_added)
+
+
+def test_common_labels_reach_every_object_but_no_pod_template_or_selector() -> None:
+    given = {"team": "shop", "billed": "true", "app.kubernetes.io/name": "mine"}
+    plain, labelled = (
+        chart.rendered({**chart.EVERYTHING, "commonLabels": labels}) for labels in ({}, given)
+    )
+    for before, after in zip(plain, labelled, strict=True):
+        labels = {**given, **before["metadata"]["labels"]}
+        assert after == {**before, "metadata": {**before["metadata"], "labels": labels}}
+
+
+def test_labels_for_one_object_win_over_common_ones() -> None:
+    monitor = {"podMonitor": {"enabled": True, "labels": {"team": "metrics"}}}
+    made = chart.rendered({"commonLabels": {"team": "shop"}, "monitoring": monitor})
+    teams = {one["kind"]: one["metadata"]["labels"]["team"] for one in made}
+    assert (teams.pop("PodMonitor"), set(teams.values())) == ("metrics", {"shop"})

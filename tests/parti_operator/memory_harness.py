@@ -154,7 +154,7 @@ class MemoryHarness:
                 {
                     "apiVersion": "v1",
                     "kind": "PersistentVolumeClaim",
-                    "metadata": {"name": name, "namespace": namespace, "labels": labels},
+                    "metadata": {**about, "name": name, "namespace": namespace, "labels": labels},
                     "spec": template["spec"],
                     "status": {"phase": "Pending"},
                 }

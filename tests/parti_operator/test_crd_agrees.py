@@ -32,6 +32,8 @@ OPAQUE = {
     "backup.affinity",
     "backup.resources",
     "backup.volumeMounts[]",
+    "commonMetadata.annotations",
+    "commonMetadata.labels",
     "entities.resources",
     "entities.volumeMounts[]",
     "gateway.routes[]",  # parsed by the grammar that the sidecar uses too
@@ -47,6 +49,7 @@ EVERYTHING = {
     **FULL,
     "placement": {**FULL["placement"], "weightLabel": "example.com/weight"},
     "tls": {"enabled": True, "secretName": "orders-certificate"},
+    "commonMetadata": {"labels": {"team": "shop"}},
     "http": {"port": 8081},
     "backup": {"schedule": "@daily", "claimName": "backups"},
     "restore": {"claimName": "backups"},

@@ -21,6 +21,22 @@
 {{- end }}
 
 {{- define "parti.labels" -}}
+{{- include "parti.labelsWith" (dict "root" . "labels" dict) }}
+{{- end }}
+
+{{/* Takes {root, labels}. The chart's own labels win over these, and these over commonLabels. */}}
+{{- define "parti.labelsWith" -}}
+{{- $own := include "parti.ownLabels" .root }}
+{{- $given := mergeOverwrite (dict) (.root.Values.commonLabels | default dict) (.labels | default dict) }}
+{{- range $key, $value := $given }}
+{{- if not (hasKey (fromYaml $own) $key) }}
+{{- printf "%s: %s\n" (quote $key) (quote $value) }}
+{{- end }}
+{{- end }}
+{{- $own }}
+{{- end }}
+
+{{- define "parti.ownLabels" -}}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimSuffix "-" }}
 {{ include "parti.podLabels" . }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}

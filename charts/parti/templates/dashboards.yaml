@@ -9,10 +9,7 @@ metadata:
   name: {{ include "parti.fullname" $ }}-dashboard-{{ base $path | trimSuffix ".json" }}
   namespace: {{ $.Release.Namespace | quote }}
   labels:
-    {{- with $options.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
-    {{- include "parti.labels" $ | nindent 4 }}
+    {{- include "parti.labelsWith" (dict "root" $ "labels" $options.labels) | nindent 4 }}
   {{- with $options.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}

@@ -6,10 +6,7 @@ metadata:
   name: {{ include "parti.operatorName" $ }}
   namespace: {{ $.Release.Namespace | quote }}
   labels:
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
-    {{- include "parti.labels" $ | nindent 4 }}
+    {{- include "parti.labelsWith" (dict "root" $ "labels" .labels) | nindent 4 }}
 spec:
   selector:
     matchLabels:

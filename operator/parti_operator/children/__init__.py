@@ -33,7 +33,7 @@ from parti_operator.children.tls_files import (
     tls_secret_of_pod,
     written_mode,
 )
-from parti_operator.spec import ClusterSpec
+from parti_operator.spec import ClusterSpec, CommonMetadata
 
 __all__ = [
     "CRON_JOB_KIND",
@@ -85,6 +85,7 @@ def children(  # noqa: PLR0913 - independent facts of one observation, all by ke
     replicas: int,
     claim_size: str = "",
     claim_cluster_id: str = "",
+    claim_metadata: CommonMetadata | None = None,
     config_name: str = "",
     shrinking: bool = False,
     optional_kinds: Collection[str] = (),
@@ -94,7 +95,7 @@ def children(  # noqa: PLR0913 - independent facts of one observation, all by ke
 ) -> list[dict[str, Any]]:
     """Return the children in creation order: the StatefulSet comes after what its pods need.
 
-    `claim_size` and `claim_cluster_id` come from the existing claim template. `config_name` names
+    The arguments about claims come from the existing claim template. `config_name` names
     the ConfigMap if it is not the cluster's first. `optional_kinds` lists the third-party kinds
     that the API server supports. `tls_mode` is set if members have certificates. The backup CronJob
     is planned separately. `kept` is set during a rolling update, and `budget_refresh` while the
@@ -118,6 +119,7 @@ def children(  # noqa: PLR0913 - independent facts of one observation, all by ke
         replicas,
         claim_size,
         claim_cluster_id=claim_cluster_id,
+        claim_metadata=claim_metadata,
         config_map=config_name,
         shrinking=shrinking,
     )

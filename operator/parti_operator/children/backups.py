@@ -52,8 +52,12 @@ def backup_job(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[st
         "backoffLimit": _RETRIES,
         "template": {"metadata": metadata, "spec": _pod(cluster, backup, tls_secret)},
     }
+    common = cluster.common_metadata
+    of_job: dict[str, Any] = {"labels": {**common.labels, **labels}}
+    if common.annotations:
+        of_job["annotations"] = dict(common.annotations)
     return child(
-        cluster.ref,
+        cluster,
         kind=("batch/v1", CRON_JOB_KIND),
         name=names.backup_job(cluster.ref.name),
         component="backup",
@@ -63,7 +67,7 @@ def backup_job(cluster: ClusterSpec, backup: Backup, tls_secret: str) -> dict[st
                 "timeZone": "Etc/UTC",
                 "concurrencyPolicy": "Forbid",
                 "successfulJobsHistoryLimit": 1,
-                "jobTemplate": {"metadata": {"labels": labels}, "spec": job},
+                "jobTemplate": {"metadata": of_job, "spec": job},
             }
         },
     )

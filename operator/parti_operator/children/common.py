@@ -14,7 +14,7 @@ from typing import Any
 
 from parti_common.kube import clusters
 from parti_operator import names
-from parti_operator.spec import ClusterRef
+from parti_operator.spec import ClusterRef, ClusterSpec
 
 _HASH_DIGITS = 16
 
@@ -25,7 +25,7 @@ def labels(ref: ClusterRef, component: str) -> dict[str, str]:
 
 
 def child(
-    ref: ClusterRef,
+    cluster: ClusterSpec,
     *,
     kind: tuple[str, str],
     name: str,
@@ -37,16 +37,35 @@ def child(
     """Build a child of `kind` (apiVersion, kind) with an owner reference and a spec hash.
 
     `own_labels` come from the user and cannot override the labels that the operator selects by.
+    They and `annotations` override the cluster's common metadata.
     """
+    common = cluster.common_metadata
+    metadata = {
+        "name": name,
+        "labels": {**common.labels, **(own_labels or {})},
+        "annotations": {**common.annotations, **(annotations or {})},
+    }
+    return owned(cluster.ref, kind=kind, component=component, metadata=metadata, body=body)
+
+
+def owned(
+    ref: ClusterRef,
+    *,
+    kind: tuple[str, str],
+    component: str,
+    metadata: Mapping[str, Any],
+    body: Mapping[str, Any],
+) -> dict[str, Any]:
+    """Build an object, and complete its `metadata` with the operator's."""
     version, kind_name = kind
     wanted: dict[str, Any] = {
         "apiVersion": version,
         "kind": kind_name,
         "metadata": {
-            "name": name,
+            "name": metadata["name"],
             "namespace": ref.namespace,
-            "labels": {**(own_labels or {}), **labels(ref, component)},
-            "annotations": dict(annotations or {}),
+            "labels": {**metadata.get("labels", {}), **labels(ref, component)},
+            "annotations": dict(metadata.get("annotations", {})),
             "ownerReferences": [owner_reference(ref)],
         },
         **body,

@@ -41,7 +41,7 @@ def config_map(cluster: ClusterSpec, name: str = "") -> dict[str, Any]:
     first = names.config_map(cluster.ref.name)
     data = {"data": {names.CONFIG_FILE: config_text(cluster)}}
     return child(
-        cluster.ref,
+        cluster,
         kind=("v1", "ConfigMap"),
         name=name or first,
         component="config",

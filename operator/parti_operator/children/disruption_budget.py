@@ -24,7 +24,7 @@ def disruption_budget(cluster: ClusterSpec, replicas: int = 0, refresh: str = ""
     """
     has_quorum = cluster.voters_for(max(replicas, cluster.replicas)) > 1
     return child(
-        cluster.ref,
+        cluster,
         kind=("policy/v1", "PodDisruptionBudget"),
         name=cluster.child_names.disruption_budget,
         component="budget",

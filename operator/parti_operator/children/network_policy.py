@@ -47,7 +47,7 @@ def network_policy(
         limited = {"from": [members, *cluster.application_peers], "ports": application}
         open_rules = [{"ports": [_tcp(names.HTTP_PORT)]}, limited]
     return child(
-        cluster.ref,
+        cluster,
         kind=("networking.k8s.io/v1", "NetworkPolicy"),
         name=cluster.child_names.network_policy,
         component="network",

@@ -15,7 +15,7 @@ def pod_monitor(cluster: ClusterSpec) -> dict[str, Any]:
     """Build the PodMonitor for the sidecars and, with entities, their hosts."""
     ports = [names.HTTP_PORT_NAME, *(() if cluster.entities is None else (names.HOST_PORT_NAME,))]
     return child(
-        cluster.ref,
+        cluster,
         kind=("monitoring.coreos.com/v1", POD_MONITOR_KIND),
         name=cluster.child_names.pod_monitor,
         component="metrics",

@@ -81,6 +81,7 @@ def with_pods(
     """
     metadata = stateful_set["metadata"]
     annotations = {
+        **cluster.common_metadata.annotations,
         names.ASKED_HASH_ANNOTATION: pod_spec_hash(cluster),
         names.TEMPLATE_HASH_ANNOTATION: template_hash(template),
         names.SIDECAR_IMAGE_ANNOTATION: sidecar_image(template),

@@ -26,7 +26,7 @@ Ports = Sequence[dict[str, Any]]
 def headless_service(cluster: ClusterSpec) -> dict[str, Any]:
     """Build the headless Service that gives every member a DNS name, whether ready or not."""
     return child(
-        cluster.ref,
+        cluster,
         kind=_SERVICE,
         name=names.headless_service(cluster.ref.name),
         component="peers",
@@ -55,7 +55,7 @@ def client_service(cluster: ClusterSpec, derived: Ports | None = None) -> dict[s
         ports.append(_sidecar_port(names.ADMIN_PORT_NAME, names.ADMIN_PORT))
         ports.append(_sidecar_port(names.HTTP_PORT_NAME, names.HTTP_PORT, "http"))
     return child(
-        cluster.ref,
+        cluster,
         kind=_SERVICE,
         name=cluster.child_names.service,
         component="clients",

@@ -4,8 +4,8 @@
   would never recover from a full outage.
 - The update strategy never lets the controller replace a pod: the operator chooses the next one,
   the leader last. It only decides the revision of created pods (see `plan.rollout.fallback`).
-- The claim template is immutable and keeps its original size and cluster ID; the claims are resized
-  and labelled directly.
+- The claim template is immutable and keeps its original size, cluster ID and common metadata;
+  the claims are resized and labelled directly.
 - `whenScaled` is `Retain` except while the operator itself scales down. So scaling to 0 by hand,
   while the operator is paused or down, stops the cluster without destroying it.
 - The retention policy covers all claims. If the application has its own volumes, it therefore stays
@@ -20,8 +20,9 @@ from typing import Any
 from parti_operator import names
 from parti_operator.children.anti_affinity import with_anti_affinity
 from parti_operator.children.common import child
+from parti_operator.children.common_metadata import with_record
 from parti_operator.children.pod_template import pod_template
-from parti_operator.spec import ClusterSpec
+from parti_operator.spec import ClusterSpec, CommonMetadata
 
 _ABOVE_ALL_ORDINALS = 10_000
 
@@ -33,9 +34,10 @@ def stateful_set(
     *,
     config_map: str = "",
     claim_cluster_id: str = "",
+    claim_metadata: CommonMetadata | None = None,
     shrinking: bool = False,
 ) -> dict[str, Any]:
-    """Build the StatefulSet. `claim_size` and `claim_cluster_id` come from the existing one."""
+    """Build the StatefulSet. The arguments about claims come from the existing one."""
     spec: dict[str, Any] = {
         "replicas": replicas,
         "serviceName": names.headless_service(cluster.ref.name),
@@ -49,13 +51,16 @@ def stateful_set(
     claims += [_own_claim(template) for template in cluster.volume_claims]
     if claims:
         goes = shrinking and not cluster.volume_claims
-        spec["volumeClaimTemplates"] = claims
+        common = claim_metadata or cluster.common_metadata
+        spec["volumeClaimTemplates"] = [
+            {**claim, "metadata": with_record(common, claim["metadata"])} for claim in claims
+        ]
         spec["persistentVolumeClaimRetentionPolicy"] = {
             "whenDeleted": cluster.storage.when_deleted.value,
             "whenScaled": cluster.storage.when_scaled.value if goes else "Retain",
         }
     return child(
-        cluster.ref,
+        cluster,
         kind=("apps/v1", "StatefulSet"),
         name=names.stateful_set(cluster.ref.name),
         component="members",

@@ -21,7 +21,7 @@ _SECRET_FILES = ("tls.crt", "tls.key", "ca.crt")
 def mode_config_map(cluster: ClusterSpec, mode: str) -> dict[str, Any]:
     """Build the ConfigMap with the members' TLS mode: `accept`, `prefer` or `require`."""
     return child(
-        cluster.ref,
+        cluster,
         kind=("v1", "ConfigMap"),
         name=names.tls_mode(cluster.ref.name),
         component="tls",

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from parti_operator import names
 from parti_operator.children import tls_secret_of, tls_secret_of_pod, written_mode
+from parti_operator.children.common_metadata import recorded
 from parti_operator.kube.api import (
     CONFIG_MAP,
     CRON_JOB,
@@ -154,6 +155,7 @@ def stateful_set_seen(object_: Mapping[str, Any]) -> StatefulSetSeen:
     """Convert a StatefulSet. `update_revision` is "" until its status covers the newest spec."""
     metadata, spec, status = object_["metadata"], object_["spec"], object_.get("status") or {}
     is_current = status.get("observedGeneration", 0) >= metadata.get("generation", 0)
+    claims = spec.get("volumeClaimTemplates")
     return StatefulSetSeen(
         uid=metadata["uid"],
         resource_version=metadata["resourceVersion"],
@@ -163,6 +165,7 @@ def stateful_set_seen(object_: Mapping[str, Any]) -> StatefulSetSeen:
         claim_cluster_id=_claim_cluster_id(spec),
         current_revision=status.get("currentRevision", ""),
         falls_back=(spec.get("updateStrategy") or {}).get("type") == "RollingUpdate",
+        claim_metadata=recorded(claims[0]["metadata"] if claims else {}),
     )
 
 

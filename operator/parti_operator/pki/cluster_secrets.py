@@ -17,7 +17,8 @@ from typing import Any, Final
 
 from parti_operator import names
 from parti_operator.actions import WriteCertificate
-from parti_operator.children.common import child, owner_reference
+from parti_operator.children.common import owned, owner_reference
+from parti_operator.children.common_metadata import metadata_patch, recorded, with_record
 from parti_operator.kube import parsing as facts
 from parti_operator.kube.api import SECRET, KubeApi, KubeError, Object
 from parti_operator.kube.cache import ClusterKey
@@ -120,11 +121,12 @@ class CertificateSecrets:
         """Write the Secret, with the observed version as a precondition. Raises KubeError."""
         held = self._held[ClusterKey(ref.namespace, ref.name)]
         before = held.objects.get(action.secret)
-        files = self._files(ref, action, before)
+        files = self._files(ref, action, before) if action.trusted else {}
         if before is None or not action.version:
             written = await self._kube.create(_secret(ref, action, files))
         else:
-            metadata: dict[str, Any] = {"resourceVersion": action.version}
+            metadata = metadata_patch(action.metadata, {}, before["metadata"])
+            metadata["resourceVersion"] = action.version
             if action.secret in held.orphans:
                 metadata["ownerReferences"] = [owner_reference(ref)]
             patch = {"metadata": metadata, "data": as_data(files)}
@@ -203,6 +205,7 @@ class CertificateSecrets:
             authorities=found.authorities,
             issuer=found.issuer,
             due=bool(found.issuer) and is_due(files["tls.crt"], now),
+            metadata=recorded(secret["metadata"]),
         )
 
     def _files(
@@ -297,5 +300,6 @@ def _secret(ref: ClusterRef, action: WriteCertificate, files: dict[str, bytes]) 
     """Build the Secret. Its spec hash excludes the data, so it reveals nothing about the key."""
     kind = (SECRET.api_version, SECRET.name)
     body = {"type": "kubernetes.io/tls"}
-    made = child(ref, kind=kind, name=action.secret, component="tls", body=body)
+    metadata = with_record(action.metadata, {"name": action.secret})
+    made = owned(ref, kind=kind, component="tls", metadata=metadata, body=body)
     return {**made, "data": as_data(files)}

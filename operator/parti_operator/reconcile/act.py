@@ -263,9 +263,13 @@ class Actor:
         )
 
     async def _label_claim(self, observation: Observation, action: LabelClaim) -> None:
+        namespace = observation.observed.cluster.ref.namespace
+        if action.patch:
+            patch = {"metadata": {"uid": action.uid, **action.patch}}
+            await self._kube.merge(CLAIM, namespace, action.claim, patch)
         metadata = {
             "name": action.claim,
-            "namespace": observation.observed.cluster.ref.namespace,
+            "namespace": namespace,
             "uid": action.uid,
             "labels": dict(action.labels),
             "annotations": dict(action.annotations),

@@ -14,6 +14,7 @@ from parti_common.kube import clusters
 from parti_common.timeouts import DRAIN_MS, derive_timeouts
 from parti_operator import names
 from parti_operator.spec.backups import read_backup, read_restore
+from parti_operator.spec.common_metadata import read_common_metadata
 from parti_operator.spec.entities import read_entities
 from parti_operator.spec.gateway import read_gateway
 from parti_operator.spec.items import read_items
@@ -124,11 +125,11 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         storage=_storage(spec.section("storage")),
         volume_claims=tuple(row.value for row in spec.objects("volumeClaimTemplates")),
         max_unavailable=spec.section("disruption").number("maxUnavailable", 0, REPLICAS_MAX),
-        service_annotations=_texts(spec.section("service"), "annotations"),
+        service_annotations=spec.section("service").texts("annotations"),
         child_names=read_names(resource),
         network_policy=spec.section("networkPolicy").flag("enabled"),
         pod_monitor=spec.section("monitoring").flag("podMonitor"),
-        pod_monitor_labels=_texts(spec.section("monitoring"), "podMonitorLabels"),
+        pod_monitor_labels=spec.section("monitoring").texts("podMonitorLabels"),
         topology_spread=spec.choice("topologySpread", TopologySpread),
         paused=spec.flag("paused"),
         tls=read_tls(resource),
@@ -139,7 +140,7 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         service_ports=tuple(row.value for row in spec.section("service").objects("ports")),
         backup=read_backup(spec),
         restore=read_restore(spec, ref.name),
-        service_labels=_texts(spec.section("service"), "labels"),
+        service_labels=spec.section("service").texts("labels"),
         service_policies=_service_policies(spec.section("service")),
         gateway=gateway,
         entities=read_entities(spec),
@@ -147,6 +148,7 @@ def _read(resource: Mapping[str, Any], sidecar_image: str) -> ClusterSpec:
         holds_on_errors=_holds_on_errors(spec),
         roll_pods_max=_roll_pods_max(spec),
         application_peers=_peers(spec.section("networkPolicy")),
+        common_metadata=read_common_metadata(spec),
     )
 
 
@@ -263,8 +265,8 @@ def _storage(section: Section) -> Storage:
         when_deleted=retention.choice("whenDeleted", Retention),
         when_scaled=retention.choice("whenScaled", Retention),
         ephemeral=section.flag("ephemeral"),
-        labels=_texts(section, "labels"),
-        annotations=_texts(section, "annotations"),
+        labels=section.texts("labels"),
+        annotations=section.texts("annotations"),
     )
 
 
@@ -274,10 +276,3 @@ def _optional_ms(section: Section, name: str) -> int:
 
 def _optional_text(section: Section, name: str) -> str:
     return section.text(name) if section.has(name) else ""
-
-
-def _texts(section: Section, name: str) -> Mapping[str, str]:
-    values = section.mapping(name)
-    if not all(isinstance(value, str) for value in values.values()):
-        raise section.refusal(name, "must contain only strings")
-    return values

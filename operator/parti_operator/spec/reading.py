@@ -83,6 +83,13 @@ class Section:
         """Return an object field without checking its content, or {} if it is absent."""
         return self.section(name).value if self.has(name) else {}
 
+    def texts(self, name: str) -> Mapping[str, str]:
+        """Return an object field whose values are strings, or {} if it is absent."""
+        values = self.mapping(name)
+        if not all(isinstance(value, str) for value in values.values()):
+            raise self.refusal(name, "must contain only strings")
+        return values
+
     def refusal(self, name: str, text: str) -> InvalidSpecError:
         return _refusal(self._path(name), text)
 

@@ -91,6 +91,14 @@ class ClusterRef:
 
 
 @dataclass(frozen=True, slots=True)
+class CommonMetadata:
+    """The labels and annotations of all objects of a cluster, except for its pods."""
+
+    labels: Mapping[str, str] = field(default_factory=dict)
+    annotations: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
 class OrdinalWeight:
     """The placement weight of the ordinals `first` to `last`, inclusive."""
 
@@ -340,6 +348,7 @@ class ClusterSpec:
     holds_on_errors: bool = False
     # The NetworkPolicy peers that may reach the application; None admits all.
     application_peers: tuple[Mapping[str, Any], ...] | None = None
+    common_metadata: CommonMetadata = field(default_factory=CommonMetadata)
 
     @property
     def start_ms(self) -> int:

@@ -7,7 +7,8 @@ metadata:
   name: {{ include "parti.operatorName" . }}-test
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- with omit .Values.podLabels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/part-of" "app.kubernetes.io/managed-by" }}
+    {{- $given := mergeOverwrite (dict) (.Values.commonLabels | default dict) .Values.podLabels }}
+    {{- with omit $given "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/part-of" "app.kubernetes.io/managed-by" }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
     app.kubernetes.io/name: parti-test

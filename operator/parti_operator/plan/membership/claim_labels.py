@@ -10,6 +10,7 @@ from parti_operator import names
 from parti_operator.actions import LabelClaim
 from parti_operator.children import metadata_hash
 from parti_operator.children.common import digest
+from parti_operator.children.common_metadata import dropped_keys, metadata_patch, with_record
 from parti_operator.observed import ChildKey, ClaimSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 
@@ -30,15 +31,19 @@ def plan_claim_labels(state: ClusterState) -> tuple[LabelClaim, ...]:
 
 def label_claim(state: ClusterState, claim: ClaimSeen, cluster_id: str) -> LabelClaim:
     """Return the write that gives a claim the spec's metadata and, if given, this cluster ID."""
-    storage = state.spec.storage
-    own = (names.CLUSTER_LABEL, names.CLUSTER_ID_LABEL)
-    labels = {key: value for key, value in storage.labels.items() if key not in own}
-    annotations = dict(storage.annotations)
+    storage, common = state.spec.storage, state.spec.common_metadata
+    reserved = (names.CLUSTER_LABEL, names.CLUSTER_ID_LABEL)
+    given = {key: value for key, value in storage.labels.items() if key not in reserved}
+    own = {"labels": given, "annotations": storage.annotations}
+    wanted = with_record(common, own)
+    labels, annotations = dict(wanted["labels"]), dict(wanted["annotations"])
     if labels or annotations or names.SPEC_HASH_ANNOTATION in claim.annotations:
         annotations[names.SPEC_HASH_ANNOTATION] = digest([labels, annotations])
     if cluster_id:
         labels[names.CLUSTER_ID_LABEL] = cluster_id
-    return LabelClaim(claim.name, claim.uid, labels, annotations)
+    live = {"labels": claim.labels, "annotations": claim.annotations}
+    patch = metadata_patch(common, own, live) if dropped_keys(wanted, live) else {}
+    return LabelClaim(claim.name, claim.uid, labels, annotations, patch)
 
 
 def _is_as_admitted(state: ClusterState, claim: ClaimSeen, write: LabelClaim) -> bool:
@@ -52,7 +57,7 @@ def _is_as_admitted(state: ClusterState, claim: ClaimSeen, write: LabelClaim) ->
 def _differs(claim: ClaimSeen, write: LabelClaim) -> bool:
     labels = {**claim.labels, names.CLUSTER_ID_LABEL: claim.cluster_id}
     mark = names.SPEC_HASH_ANNOTATION
-    return not (
+    return bool(write.patch) or not (
         write.labels.items() <= labels.items()
         and write.annotations.items() <= claim.annotations.items()
         and write.annotations.get(mark) == claim.annotations.get(mark)

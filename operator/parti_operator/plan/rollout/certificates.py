@@ -6,12 +6,29 @@ certificate of the new one, and last distrust the old one.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from parti_operator.actions import WriteCertificate
 from parti_operator.observed import CertificateRole, SecretSeen, TlsSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 
 
 def plan_certificates(state: ClusterState, tls: TlsSeen) -> tuple[WriteCertificate, ...]:
+    """Return the next writes of the Secrets. All have the spec's metadata, as policies demand."""
+    common = state.spec.common_metadata
+    outdated = (
+        _write(seen, role, "", ())
+        for role, seen in _secrets(tls).items()
+        if seen.version and not (seen.taken or seen.problem) and seen.metadata != common
+    )
+    return tuple(replace(each, metadata=common) for each in _next_files(state, tls) or outdated)
+
+
+def _secrets(tls: TlsSeen) -> dict[CertificateRole, SecretSeen]:
+    return {CertificateRole.MEMBER: tls.member, CertificateRole.ADMIN: tls.admin}
+
+
+def _next_files(state: ClusterState, tls: TlsSeen) -> tuple[WriteCertificate, ...]:
     """Return the next write of a certificate Secret, if any.
 
     Missing and expiring certificates are written at once. Before a new CA signs, or an old one is
@@ -37,10 +54,9 @@ def plan_renewals(state: ClusterState) -> tuple[WriteCertificate, ...]:
     tls = state.observed.tls
     if tls is None or tls.mounted != tls.member.name:
         return ()
-    secrets = {CertificateRole.MEMBER: tls.member, CertificateRole.ADMIN: tls.admin}
     return tuple(
         _write(seen, role, seen.issuer, seen.authorities)
-        for role, seen in secrets.items()
+        for role, seen in _secrets(tls).items()
         if seen.due and not seen.taken and seen.issuer in tls.authorities
     )
 
@@ -69,7 +85,7 @@ def _member_certificate(state: ClusterState, tls: TlsSeen) -> WriteCertificate |
 def _write(
     seen: SecretSeen, role: CertificateRole, signs: str, trusted: tuple[str, ...]
 ) -> WriteCertificate:
-    return WriteCertificate(seen.name, role, signs, trusted, seen.version)
+    return WriteCertificate(seen.name, role, signs, trusted, seen.version, seen.metadata)
 
 
 def _all_have_loaded(state: ClusterState, seen: SecretSeen) -> bool:

@@ -52,6 +52,7 @@ def plan_children(
         replicas=replicas,
         claim_size=seen.claim_size if seen is not None else "",
         claim_cluster_id=seen.claim_cluster_id if seen is not None else "",
+        claim_metadata=seen.claim_metadata if seen is not None else None,
         config_name=config_maps.config_name(state),
         shrinking=any(pod.ordinal >= replicas for pod in state.observed.pods),
         optional_kinds=state.observed.optional_kinds,

@@ -37,7 +37,9 @@ def _of_pods(state: ClusterState, found: Findings) -> Iterator[str]:
 
 def _of_cluster(state: ClusterState, found: Findings) -> Iterator[str]:
     for write in found.encryption.certificates:
-        if write not in plan_renewals(state):
+        if not write.trusted:
+            yield f"the labels and annotations of the Secret {write.secret}"
+        elif write not in plan_renewals(state):
             yield f"new certificates in the Secret {write.secret}"
     if plan_descriptions(state):
         yield "new weights or zones of members"
