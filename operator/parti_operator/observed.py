@@ -132,6 +132,7 @@ class PodSeen:
     node_is_silent: bool = False  # Kubernetes has marked it unready, since its kubelet is silent
     ends_by: str = ""  # the end of its grace period; "" unless it is terminating
     is_gated: bool = False  # its containers are ready, but a readiness gate is not
+    initializing: str = ""  # the running init container that it waits for, other than parti's
 
 
 @dataclass(frozen=True, slots=True)

@@ -263,8 +263,14 @@ def _trimmed(kind: Kind, object_: Object) -> Object:
 def _part_of_pod(pod: Object, metadata: dict[str, Any]) -> Object:
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
     tls = [volume for volume in spec.get("volumes") or () if volume["name"] == TLS_VOLUME]
+    sidecars = [
+        {"name": each["name"], "restartPolicy": each["restartPolicy"]}
+        for each in spec.get("initContainers") or ()
+        if "restartPolicy" in each
+    ]
+    lists = {"volumes": tls, "initContainers": sidecars}
     return {
         "metadata": metadata,
-        "spec": {"nodeName": spec.get("nodeName", ""), **({"volumes": tls} if tls else {})},
+        "spec": {"nodeName": spec.get("nodeName", ""), **{k: v for k, v in lists.items() if v}},
         "status": {key: status[key] for key in _OF_POD_STATUS if key in status},
     }

@@ -197,6 +197,7 @@ def pod_seen(object_: Mapping[str, Any]) -> PodSeen:
         node_is_silent=is_overruled and ready.get("reason") != _GATED,
         ends_by=metadata.get("deletionTimestamp") or "",
         is_gated=is_overruled and ready.get("reason") == _GATED,
+        initializing=_initializing(object_.get("spec") or {}, status),
     )
 
 
@@ -356,9 +357,27 @@ def _is_creating(status: Mapping[str, Any]) -> bool:
 
 
 def _creating_since(status: Mapping[str, Any]) -> str:
-    """Return when container creation last began: at the pod's start, or after a node reboot."""
+    """Return the latest of the pod's start, a node's reboot and an init container's end."""
     changes = (_condition(status, kind).get("lastTransitionTime") for kind in _OF_CREATION)
-    return max(str(moment or "") for moment in (status.get("startTime"), *changes))
+    states = (each.get("state") or {} for each in status.get("initContainerStatuses") or ())
+    ends = ((state.get("terminated") or {}).get("finishedAt") for state in states)
+    return max(str(moment or "") for moment in (status.get("startTime"), *changes, *ends))
+
+
+def _initializing(spec: Mapping[str, Any], status: Mapping[str, Any]) -> str:
+    """Return the running init container that the pod waits for; "" if none, or one of parti's.
+
+    The kubelet waits until an ordinary init container ends, and until a native sidecar has started.
+    """
+    declared = spec.get("initContainers") or ()
+    sidecars = {each["name"] for each in declared if each.get("restartPolicy") == "Always"}
+    for each in () if _holds(status, "Initialized") else status.get("initContainerStatuses") or ():
+        is_done = each["name"] in _OWN_CONTAINERS or (
+            each["name"] in sidecars and each.get("started")
+        )
+        if "running" in (each.get("state") or {}) and not is_done:
+            return str(each["name"])
+    return ""
 
 
 def _unready_since(status: Mapping[str, Any]) -> str:

@@ -13,6 +13,7 @@ from __future__ import annotations
 from parti_operator.observed import Intent, MemberSeen, PodSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import is_awaited, lasting_problem
+from parti_operator.plan.model.pod_remedies import init_wait
 from parti_operator.plan.model.worker_problems import unpassed_check, worker_problem
 from parti_operator.spec.settings import unhealthy_after_ms
 
@@ -37,6 +38,8 @@ def health_problem(state: ClusterState, ordinal: int) -> str:
         return "its pod is being replaced"
     if pod.problem:
         return str(pod.problem)
+    if pod.initializing:
+        return init_wait(pod)
     if member is None:
         return "it has not joined"
     if not state.is_alive(member):

@@ -82,11 +82,20 @@ def lasting_problem(state: ClusterState, ordinal: int) -> PodProblem | None:
     is_starting = bool(pod.launched) and not _lasts(state, pod.launched, state.spec.start_ms)
     waits = {
         "NotScheduled": pod.unscheduled_since,
-        "ContainerCreating": pod.creating_since,
+        "ContainerCreating": "" if _runs_own_init(state, pod) else pod.creating_since,
         "PodNotReady": "" if is_starting else pod.unready_since,
     }
     lasting = ((reason, since) for reason, since in waits.items() if since and _lasts(state, since))
     return next((PodProblem(reason, f"since {since}") for reason, since in lasting), None)
+
+
+def _runs_own_init(state: ClusterState, pod: PodSeen) -> bool:
+    """Return whether the pod waits for an init container of the template, such as a migration.
+
+    That may take any time, even if a webhook has moved it before the sidecar.
+    """
+    given = state.spec.template["spec"].get("initContainers") or ()
+    return any(each.get("name") == pod.initializing for each in given)
 
 
 def is_awaited(state: ClusterState, problem: PodProblem) -> bool:

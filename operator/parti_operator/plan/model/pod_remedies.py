@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from parti_operator import names
-from parti_operator.observed import PodProblem
+from parti_operator.observed import PodProblem, PodSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 
 NODE_REMEDY = (
@@ -80,6 +80,8 @@ def remedy(state: ClusterState, ordinal: int, problem: PodProblem) -> str:
     name, pod = state.pod_name(ordinal), state.pods.get(ordinal)
     if problem.reason == "PodNotReady" and pod is not None and pod.is_gated:
         return f"one of its readinessGates is not met: see kubectl describe pod {name}"
+    if problem.reason == "ContainerCreating" and pod is not None and pod.initializing:
+        return init_wait(pod)
     found = (text for start, text in _REMEDIES.items() if re.match(start, str(problem), re.DOTALL))
     text = next(found, "").format(pod=name, container=problem.container)
     if not _TIED_VOLUME.search(problem.message):
@@ -87,6 +89,12 @@ def remedy(state: ClusterState, ordinal: int, problem: PodProblem) -> str:
     # The scheduler lists why each node is unfit, so the volume's own node may only be full.
     tied = _of_tied_volume(state, ordinal)
     return f"{tied}. If that node still exists, {text}" if text else tied
+
+
+def init_wait(pod: PodSeen) -> str:
+    """Return which init container the pod waits for, and where to look."""
+    name = pod.initializing
+    return f"it waits for its init container {name}: see kubectl logs {pod.name} -c {name}"
 
 
 def _of_tied_volume(state: ClusterState, ordinal: int) -> str:

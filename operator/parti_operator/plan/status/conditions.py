@@ -8,7 +8,7 @@ Degraded that follows a tolerated one, because the time until Stalled is counted
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from parti_common.kube.clusters import TOLERATED_REASONS
@@ -17,6 +17,7 @@ from parti_operator.observed import MoveSeen
 from parti_operator.plan.membership.quorum import LOST_AFTER_MS
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods, listed
+from parti_operator.plan.model.pod_remedies import init_wait
 from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.model.worker_problems import (
     cpu_shortage,
@@ -53,8 +54,8 @@ class Condition:
 def evaluate_conditions(state: ClusterState, found: Findings) -> list[Condition]:
     """Return the conditions, the most important first. `outcome` derives two more from them."""
     return [
-        _ready(state, found),
-        _progressing(state, found),
+        _with_init_wait(state, _ready(state, found), _FALSE),
+        _with_init_wait(state, _progressing(state, found), _TRUE),
         _degraded(state, found),
         Condition(
             ConditionType.QUORUM_HEALTHY,
@@ -145,6 +146,14 @@ def _previous(state: ClusterState, kind: ConditionType) -> Condition | None:
     if row is None or row.get("observedGeneration") != state.spec.generation:
         return None
     return Condition(kind, str(row["status"]), str(row["reason"]), str(row.get("message", "")))
+
+
+def _with_init_wait(state: ClusterState, condition: Condition, unsettled: str) -> Condition:
+    """Name the init container of the first pod that waits for one, if the status is `unsettled`."""
+    pod = next((pod for pod in state.desired_pods if pod.initializing and not pod.deleting), None)
+    if pod is None or condition.status != unsettled or init_wait(pod) in condition.message:
+        return condition
+    return replace(condition, message=f"{condition.message}; {pod.name}: {init_wait(pod)}")
 
 
 def _ready(state: ClusterState, found: Findings) -> Condition:
