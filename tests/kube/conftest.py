@@ -27,6 +27,7 @@ _ORDER = (
     # These have a control plane of their own.
     "test_shared_operator.py",
     "test_adoption.py",
+    "test_webhooks.py",
     "test_replicas_handover.py",
     # These need no images, which are built meanwhile.
     "test_kustomize.py",

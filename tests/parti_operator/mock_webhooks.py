@@ -50,7 +50,9 @@ def _containers(workload: Object) -> list[Object]:
 
 
 def _include(items: list[Any], item: Object) -> None:
-    if not any(item.items() <= each.items() for each in items):
+    """Prepend the item, unless another has the same value for its first key."""
+    key = next(iter(item))
+    if not any(each.get(key) == item[key] for each in items):
         items.insert(0, item)
 
 
@@ -99,7 +101,7 @@ def _rewrite_data(config_map: Object) -> None:
 
 
 def _remove_setting(config_map: Object) -> None:
-    config_map["data"].pop(names.CONFIG_FILE, None)
+    config_map.get("data", {}).pop(names.CONFIG_FILE, None)
 
 
 def _reorder_rules(policy: Object) -> None:
@@ -136,7 +138,10 @@ def _rewrite_labels(child: Object) -> None:
     labels.update(dict.fromkeys(labels.keys() & {names.NAME_LABEL, "tier"}, "company"))
 
 
-_PEER = {"from": [{"namespaceSelector": {"matchLabels": {"role": "monitoring"}}}]}
+_PEER = {
+    "from": [{"namespaceSelector": {"matchLabels": {"role": "monitoring"}}}],
+    "ports": [{"port": 9090}],
+}
 _OF_KIND: dict[str, dict[str, Mutation]] = {
     "add": {
         "StatefulSet": _add_to_pod,
@@ -144,7 +149,7 @@ _OF_KIND: dict[str, dict[str, Mutation]] = {
         "Service": lambda one: _include(one["spec"]["ports"], {"name": "mesh", "port": 15_090}),
         "ConfigMap": lambda one: one["data"].update({"company.crt": "certificate"}),
         "PodDisruptionBudget": lambda one: one["spec"]["selector"]["matchLabels"].update(TEAM),
-        "NetworkPolicy": lambda one: _include(one["spec"]["ingress"], {**_PEER, "ports": []}),
+        "NetworkPolicy": lambda one: _include(one["spec"]["ingress"], _PEER),
         "PodMonitor": lambda one: _include(one["spec"]["podMetricsEndpoints"], {"port": "mesh"}),
     },
     "remove": {
@@ -211,7 +216,7 @@ EDITS: dict[str, tuple[Mutation, ...]] = {
         lambda one: one["metadata"]["ownerReferences"].append(_OWNER),
     ),
     "ConfigMap": (
-        lambda one: one["data"].update(mine="1"),
+        lambda one: one.setdefault("data", {}).update(mine="1"),
         lambda one: one["metadata"]["labels"].pop(names.INSTANCE_LABEL),
     ),
     "PodDisruptionBudget": (_set(selector={"matchLabels": {"app": "mine"}}),),
