@@ -67,7 +67,21 @@ def refusal(state: ClusterState, ordinal: int) -> str:
     return f"its worker refuses partitions: {sidecar.failure or 'see its log'}"
 
 
-def refused_everywhere(state: ClusterState) -> str:
+def worker_warnings(state: ClusterState) -> list[str]:
+    """Return the warnings about attached workers for `status.warnings`."""
+    return [text for check in (_stuck_handlers, _refused_everywhere) if (text := check(state))]
+
+
+def _stuck_handlers(state: ClusterState) -> str:
+    """Return a warning about the pods in which a handler runs long after its deadline, or ""."""
+    sidecars = ((pod.name, state.sidecar(pod)) for pod in state.desired_pods)
+    pods = [name for name, sidecar in sidecars if sidecar and sidecar.has_stuck_handler]
+    if not pods:
+        return ""
+    return f"a handler is stuck in {some_of(pods)}: see the runbook PartiHandlerStuck"
+
+
+def _refused_everywhere(state: ClusterState) -> str:
     """Return a message that names the partitions which every worker refuses, or "".
 
     Such a partition counts against no pod, so that a roll can repair it, but its calls fail.

@@ -15,6 +15,7 @@ from parti_operator.observed import MemberSeen
 from parti_operator.plan.membership.replacing import lost_since
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.timestamps import as_text
+from parti_operator.plan.model.worker_problems import worker_warnings
 from parti_operator.plan.rollout.release import template_record
 from parti_operator.plan.settings.backups import backup_status
 from parti_operator.plan.settings.voter_nodes import NODE_PREFIX, zone_of
@@ -25,7 +26,7 @@ from parti_operator.plan.status.conditions import (
     is_silence_short,
 )
 from parti_operator.plan.status.findings import Findings
-from parti_operator.plan.status.missing_workers import worker_warnings
+from parti_operator.plan.status.missing_workers import missing_worker_warnings
 from parti_operator.plan.status.outcome import outcome
 from parti_operator.plan.status.spec_warnings import spec_warnings
 
@@ -60,7 +61,11 @@ def status_of(state: ClusterState, found: Findings) -> dict[str, Any]:
         "intents": [record.as_status() for record in found.asked],
         "forcedQuorum": found.quorum.record,
         "leaderlessSince": found.quorum.leaderless_since,
-        "warnings": [*spec_warnings(state), *worker_warnings(state)],
+        "warnings": [
+            *spec_warnings(state),
+            *missing_worker_warnings(state),
+            *worker_warnings(state),
+        ],
         **_of_view(state),
     }
     return {name: value for name, value in status.items() if value not in (None, "", [])}

@@ -1,6 +1,6 @@
-"""Report the pods that are ready without a worker, lost workers and stuck handlers. Pure.
+"""Report the pods that are ready without a worker, and lost workers. Pure.
 
-Readiness shows none of them: a pod stays ready while its worker is frozen, and a crashed container
+Readiness shows neither: a pod stays ready while its worker is frozen, and a crashed container
 is ready again within seconds.
 
 Only a worker that was lost degrades the cluster, and only until its container has restarted. Any
@@ -20,7 +20,6 @@ from parti_operator.plan.model.pod_health import workers_exist
 from parti_operator.plan.model.pod_problems import CREATING_MS_MAX, LISTED_MAX, some_of
 from parti_operator.plan.model.timestamps import read_ms
 from parti_operator.plan.model.values import Event
-from parti_operator.plan.model.worker_problems import refused_everywhere
 
 # A container can restart this long before its sidecar finds that an HTTP server has gone.
 NOTICED_WITHIN_MS = 30_000
@@ -54,9 +53,9 @@ def lost_workers(state: ClusterState) -> str:
     )
 
 
-def worker_warnings(state: ClusterState) -> list[str]:
-    """Return the warnings about workers for `status.warnings`."""
-    checks = (_long_without_worker, _common_loads, _stuck_handlers, refused_everywhere)
+def missing_worker_warnings(state: ClusterState) -> list[str]:
+    """Return the warnings about missing and lost workers for `status.warnings`."""
+    checks = (_long_without_worker, _common_loads)
     return [text for check in checks if (text := check(state))]
 
 
@@ -117,15 +116,6 @@ def _is_overdue(state: ClusterState, pod: PodSeen) -> bool:
         return False
     began_ms = max(read_ms(pod.ready_since, state.now_ms), history.left_unix_ms)
     return state.now_ms - began_ms >= CREATING_MS_MAX
-
-
-def _stuck_handlers(state: ClusterState) -> str:
-    """Return a warning about the pods in which a handler runs long after its deadline, or ""."""
-    sidecars = ((pod.name, state.sidecar(pod)) for pod in state.desired_pods)
-    pods = [name for name, sidecar in sidecars if sidecar and sidecar.has_stuck_handler]
-    if not pods:
-        return ""
-    return f"a handler is stuck in {some_of(pods)}: see the runbook PartiHandlerStuck"
 
 
 def _lost_within(state: ClusterState, time_ms: int) -> list[PodSeen]:
