@@ -19,13 +19,8 @@ from parti_operator.actions import (
     SetPolicy,
     TransferLeader,
 )
-from parti_operator.admin_client import (
-    GrpcSidecars,
-    SidecarAction,
-    SidecarError,
-    policy_message,
-    policy_seen,
-)
+from parti_operator.admin_client import GrpcSidecars, SidecarAction, SidecarError
+from parti_operator.admin_messages import policy_message, policy_seen
 from parti_operator.observed import Intent, MoveSeen, Role, SidecarState
 from parti_operator.spec.values import Policy
 from parti_proto import admin_pb2

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from parti_operator.admin_client import sidecar_seen
+from parti_operator.admin_messages import sidecar_seen
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.observed import SidecarTls
 from parti_operator.pki.identities import Identities, Identity

@@ -9,7 +9,7 @@ import pytest
 
 from parti_operator import names
 from parti_operator.actions import RaiseLevel, Split
-from parti_operator.admin_client import cluster_view
+from parti_operator.admin_messages import cluster_view
 from parti_operator.observed import Observed
 from parti_operator.plan import plan
 from parti_operator.plan.model.cluster_state import ClusterState

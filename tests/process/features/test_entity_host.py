@@ -16,7 +16,7 @@ from playwright.async_api import async_playwright, expect
 
 from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.launching import import_path_environment
-from parti_operator.admin_client import sidecar_seen
+from parti_operator.admin_messages import sidecar_seen
 from tests.parti_host.application import call, http
 from tests.process.ports import claimed_base_port
 from tests.programs import program

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from parti_cli.dev.launching import import_path_environment
-from parti_operator.admin_client import sidecar_seen
+from parti_operator.admin_messages import sidecar_seen
 from tests.process.limits.cpu_groups import cpu_root
 from tests.process.limits.throttled import Limits, throttled_cluster
 from tests.released.programs import TODAY

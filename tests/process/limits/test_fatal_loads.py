@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import parti
-from parti_operator.admin_client import sidecar_seen
+from parti_operator.admin_messages import sidecar_seen
 from tests.manual.pages import ROOT, blocks
 from tests.process.harness import running_cluster
 from tests.process.http_workers.servers import PARTITIONS, serving

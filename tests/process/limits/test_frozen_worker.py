@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from parti_cli.dev.cluster import Part
-from parti_operator.admin_client import sidecar_seen
+from parti_operator.admin_messages import sidecar_seen
 from tests.process.harness import running_cluster
 from tests.process.http_workers.servers import ask
 from tests.support.sdks import go_worker_app

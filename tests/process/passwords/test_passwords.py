@@ -9,7 +9,7 @@ import pytest
 
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.gateway import gateway_flags
-from parti_operator.admin_client import sidecar_seen
+from parti_operator.admin_messages import sidecar_seen
 from parti_operator.plan.planner import plan
 from parti_proto import admin_pb2
 from tests.parti_operator.plan.observations import NOW_MS, observed

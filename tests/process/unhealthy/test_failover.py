@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 import parti
-from parti_operator.admin_client import sidecar_seen
+from parti_operator.admin_messages import sidecar_seen
 from parti_proto import admin_pb2
 from tests.process.harness import running_cluster
 from tests.process.ports import HOST

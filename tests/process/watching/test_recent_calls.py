@@ -12,7 +12,7 @@ import pytest
 import parti
 from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.settings import sidecar_flags
-from parti_operator.admin_client import sidecar_seen
+from parti_operator.admin_messages import sidecar_seen
 from parti_shard.keys import partition_of
 from tests.feeds.servers import running
 from tests.process.gateway.harness import CARTS, GRPC, PATIENT, add, gateway_cluster
