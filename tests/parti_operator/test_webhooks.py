@@ -10,7 +10,7 @@ from copy import deepcopy
 
 import pytest
 
-from parti_operator.kube.api import EVENT, POD, STATEFUL_SET
+from parti_operator.kube.api import CLAIM, EVENT, POD, STATEFUL_SET
 from tests.parti_operator.backup_helpers import play, pod_uids
 from tests.parti_operator.mock_webhooks import SPEC, WEBHOOKS, pod_of, template
 from tests.parti_operator.rig import Rig
@@ -138,5 +138,25 @@ def test_a_field_that_a_webhook_removes_only_at_creation_is_restored_immediately
         await at_rest(rig)
         assert pod_of(rig.kube.find(*PODS))["nodeSelector"] == {"pool": "general"}
         assert not repairs(rig)
+
+    play(rig, script)
+
+
+@pytest.mark.slow
+def test_a_resize_that_a_webhook_undoes_is_reported_like_a_rejected_one():
+    rig = Rig()
+
+    def cap(kind, one):
+        if kind == CLAIM:
+            one["spec"]["resources"]["requests"]["storage"] = "1Gi"
+
+    async def script(_):
+        rig.kube.admission = cap
+        rig.create()
+        await rig.until(lambda: rig.is_settled(3), "ready")
+        rig.change(storage={"size": "5Gi"})
+        await asyncio.sleep(20)
+        assert rig.kube.calls["merge", CLAIM.plural] == 1
+        assert "parti-data-orders-0 to 1Gi, not 5Gi" in str(rig.status()["conditions"])
 
     play(rig, script)

@@ -13,8 +13,10 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
+from http import HTTPStatus
 from typing import Any, Final, Protocol
 
+from parti_common.kube.quantities import amount
 from parti_operator.actions import (
     Action,
     ApplyChild,
@@ -258,9 +260,12 @@ class Actor:
             "metadata": {"uid": action.uid},
             "spec": {"resources": {"requests": {"storage": action.size}}},
         }
-        await self._kube.merge(
-            CLAIM, observation.observed.cluster.ref.namespace, action.claim, patch
-        )
+        namespace = observation.observed.cluster.ref.namespace
+        claim = await self._kube.merge(CLAIM, namespace, action.claim, patch)
+        size = claim["spec"]["resources"]["requests"]["storage"]
+        if (amount(size) or 0) < (amount(action.size) or 0):
+            text = f"an admission webhook limits the claim {action.claim} to {size}"
+            raise KubeError(HTTPStatus.FORBIDDEN, "Forbidden", f"{text}, not {action.size}")
 
     async def _label_claim(self, observation: Observation, action: LabelClaim) -> None:
         namespace = observation.observed.cluster.ref.namespace
