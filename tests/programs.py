@@ -323,10 +323,11 @@ def pekko_member() -> Built:
     return Built(hashlib.sha256(pom.read_bytes() + source.read_bytes()).hexdigest()[:12], build)
 
 
-# What `opentelemetry-bootstrap` chooses for the packages of the virtual environment.
+# What `opentelemetry-bootstrap` chooses for the virtual environment. FastAPI is left out, because
+# its pinned version needs a newer API than these packages allow.
 INSTRUMENTATIONS: Final = (
     *("aiohttp-client", "aiohttp-server", "aiokafka", "asyncio", "asyncpg", "click", "dbapi"),
-    *("exceptions", "fastapi", "flask", "grpc", "httpx", "jinja2", "logging", "redis", "requests"),
+    *("exceptions", "flask", "grpc", "httpx", "jinja2", "logging", "redis", "requests"),
     *("sqlite3", "starlette", "threading", "urllib", "urllib3", "wsgi"),
 )
 SOURCES: Final = ROOT / "tests" / "support" / "programs"

@@ -30,6 +30,7 @@ class Span:
     trace_id: str
     span_id: str
     parent_id: str
+    start_ns: int
 
 
 class MockCollector(ThreadingHTTPServer):
@@ -107,7 +108,7 @@ def _from_protobuf(body: bytes) -> Iterator[Span]:
             source = _at(scope, 1, 1).decode()
             for span in map(_fields, _fields(scope)[2]):
                 ids = (b"".join(span[number]).hex() for number in (1, 2, 4))
-                yield Span(b"".join(span[5]).decode(), source, service, *ids)
+                yield Span(b"".join(span[5]).decode(), source, service, *ids, span[7][0])
 
 
 def _from_json(body: bytes) -> Iterator[Span]:
@@ -117,11 +118,15 @@ def _from_json(body: bytes) -> Iterator[Span]:
         for scope in batch["scopeSpans"]:
             for span in scope["spans"]:
                 ids = (span.get(name, "") for name in ("traceId", "spanId", "parentSpanId"))
-                yield Span(span["name"], scope.get("scope", {}).get("name", ""), service, *ids)
+                source = scope.get("scope", {}).get("name", "")
+                yield Span(span["name"], source, service, *ids, int(span["startTimeUnixNano"]))
 
 
 def _from_datadog(body: bytes) -> Iterator[Span]:
     for trace in msgspec.msgpack.decode(body):
+        priorities = (span.get("metrics", {}).get("_sampling_priority_v1", 1) for span in trace)
+        if min(priorities, default=1) <= 0:
+            continue  # the agent drops a trace that is not sampled
         # Only one span of a chunk has the upper half of the trace's id.
         upper = max((span.get("meta", {}).get("_dd.p.tid", "") for span in trace), default="")
         for span in trace:
@@ -133,4 +138,5 @@ def _from_datadog(body: bytes) -> Iterator[Span]:
                 f"{upper:0>16}{span['trace_id']:016x}",
                 f"{span['span_id']:016x}",
                 f"{parent:016x}" if parent else "",
+                span["start"],
             )

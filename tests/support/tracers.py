@@ -55,6 +55,7 @@ def ddtrace(collector_url: str) -> Tracer:
         "DD_TRACE_AGENT_URL": collector_url,
         "DD_DOGSTATSD_URL": collector_url.replace("http:", "udp:"),
         "DD_TRACE_API_VERSION": "v0.4",
+        "DD_TRACE_REMOVE_INTEGRATION_SERVICE_NAMES_ENABLED": "true",
         "DD_INSTRUMENTATION_TELEMETRY_ENABLED": "false",
         "DD_REMOTE_CONFIGURATION_ENABLED": "false",
         # It reloads all modules if gevent is installed, which breaks asyncio in any program.

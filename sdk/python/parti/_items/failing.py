@@ -18,6 +18,7 @@ from parti import _limits as limits
 from parti._transport import calls as transport
 from parti._values import boottime_ms
 from parti_common.formats.items import FAILING_NAMED_MAX, FAILING_REPORT_MS
+from parti_common.untraced import in_untraced_task
 from parti_proto import app_pb2
 
 
@@ -54,6 +55,7 @@ class Failing:
                 self._added = asyncio.Event()  # a worker may be started again in another loop
                 await self._added.wait()
             request = app_pb2.ReportItemsRequest(set_name=set_name, failing=self.current())
+            call = transport.call(channel, method, request, app_pb2.ReportItemsReply, every_s)
             with contextlib.suppress(grpc.aio.AioRpcError):
-                await transport.call(channel, method, request, app_pb2.ReportItemsReply, every_s)
+                await in_untraced_task(call)
             await asyncio.sleep(every_s)

@@ -47,6 +47,7 @@ from parti._runtime.loop import check_loop, running_loop
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
 from parti_common.garbage import drop_cancellation
+from parti_common.untraced import untraced
 from parti_proto import kv_pb2
 
 if TYPE_CHECKING:
@@ -272,7 +273,8 @@ class Kv:
         writes = self._writes
         future = link.offer(writes, op, key, value, expect, seconds(timeout_s))
         if not writes.session and self._keeper is None:
-            self._keeper = link.loop.create_task(self._keep_session(), name="parti-kv-keeper")
+            keeping = self._keep_session()
+            self._keeper = untraced().run(link.loop.create_task, keeping, name="parti-kv-keeper")
         try:
             return await future
         finally:

@@ -19,6 +19,7 @@ from parti._errors import NotExecuted, Reason
 from parti._transport import calls as transport
 from parti._values import boottime_ms
 from parti_common.garbage import drop_cancellation
+from parti_common.untraced import untraced
 from parti_proto import kv_pb2
 
 CALL_TIMEOUT_S = 2.0
@@ -37,7 +38,7 @@ class Session:
         self.until_ms = sent_ms + _counted_ms(ttl_ms)
         self._channel = channel
         self._stopping = False
-        self._task = asyncio.get_running_loop().create_task(self._run(), name="parti-kv-session")
+        self._task = untraced().run(asyncio.create_task, self._run(), name="parti-kv-session")
 
     @property
     def is_live(self) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import os
 import sys
 import time
@@ -29,6 +30,7 @@ from parti_common.net.addresses import THIS_MACHINE, BadAddressError, read_addre
 from parti_common.net.backoff import LOCAL_RETRY
 from parti_common.net.backoff import Backoff as Backoff  # noqa: PLC0414 - re-exported
 from parti_common.net.error_details import error_detail
+from parti_common.untraced import untraced
 from parti_proto import app_pb2
 
 APP_PORT: Final = 5100
@@ -76,7 +78,8 @@ def open_channel(address: str) -> Any:
     """
     _forks.check_process()
     with native_threads_for_grpc():
-        channel = grpc.aio.insecure_channel(address, options=CHANNEL_OPTIONS)
+        # Datadog's wrapper never ends the span of a cancelled watch, and so holds back its trace.
+        channel = inspect.unwrap(grpc.aio.insecure_channel)(address, options=CHANNEL_OPTIONS)
     _forks.opened(channel)
     return channel
 
@@ -89,11 +92,12 @@ async def close_channel(channel: Any) -> None:
 
 def stream_address_call(channel: Any, timeout: float | None = None) -> Any:
     """Call `Router.StreamAddress`."""
-    return channel.unary_unary(
+    invoke = channel.unary_unary(
         "/parti.v1.Router/StreamAddress",
         request_serializer=app_pb2.StreamAddressRequest.SerializeToString,
         response_deserializer=app_pb2.StreamAddressReply.FromString,
-    )(app_pb2.StreamAddressRequest(), timeout=timeout)
+    )
+    return untraced().run(invoke, app_pb2.StreamAddressRequest(), timeout=timeout)
 
 
 @contextlib.contextmanager

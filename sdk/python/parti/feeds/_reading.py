@@ -8,6 +8,7 @@ import logging
 import time
 from collections import deque
 from collections.abc import Coroutine
+from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
@@ -30,6 +31,7 @@ from parti.feeds._start import position_in_database
 from parti.feeds._strays import keep_counting
 from parti.feeds._window import Window
 from parti_common.formats.checkpoints import Checkpoint, Slot
+from parti_common.untraced import in_untraced_task
 
 logger = logging.getLogger("parti.feeds")
 
@@ -89,6 +91,7 @@ class Reading:
         self._window.position = self._window.read_until = first.position
         self._window.handled = first.handled
         self._tasks: set[asyncio.Task[None]] = set()
+        self._context = copy_context()  # for the application's functions, since reading is untraced
 
     async def run(self) -> None:
         """Read until another writer changes the checkpoint. The caller must then call `close`."""
@@ -172,7 +175,7 @@ class Reading:
         backoff = Backoff()
         while not self._window.closed and not self._fields.stopped:
             try:
-                await tasks.in_own_task(self._read(backoff))
+                await in_untraced_task(self._read(backoff))
             except PositionLostError as error:
                 self._update(stopped=describe(error))
             except (Exception, asyncio.CancelledError) as error:
@@ -343,7 +346,7 @@ class Reading:
         try:
             async with tasks.guarded_call():
                 asking = self._source.lag(self._source_partition, self._window.read_until)
-                unread = await tasks.in_own_task(asking)
+                unread = await in_untraced_task(asking)
         except Exception:  # noqa: BLE001 - any client error; the reader reports it
             self._reaches_broker[self._slot] = False
             return None
@@ -414,7 +417,8 @@ class Reading:
         return True
 
     async def _store_dead_letter(self, message: FeedMessage, error: BaseException) -> None:
-        await tasks.in_own_task(failures.put_aside(self._feed, message, error))
+        storing = failures.put_aside(self._feed, message, error)
+        await self._context.copy().run(tasks.in_own_task, storing)
         self._update(dead_letters=self._fields.dead_letters + 1)
 
     def _record_failure(self, message: FeedMessage, what: str, error: BaseException) -> None:
@@ -422,7 +426,7 @@ class Reading:
         self._changed()
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work, name="parti-feed")
+        task = self._context.copy().run(asyncio.create_task, work, name="parti-feed")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(self._owned.runners.crash.watch)

@@ -34,6 +34,7 @@ from parti.feeds._retries import FailureLog, describe
 from parti.feeds._source import Source, SourceError
 from parti.feeds._start import first_checkpoint, store_error
 from parti_common.formats.checkpoints import Slot
+from parti_common.untraced import in_untraced_task
 
 logger = logging.getLogger("parti.feeds")
 
@@ -67,7 +68,7 @@ class _Connection:
         while True:
             try:
                 async with tasks.guarded_call():
-                    await tasks.in_own_task(self._source.open())
+                    await in_untraced_task(self._source.open())
                 self._on_open(self._source)
             except SourceError as error:
                 self._refusal = describe(error)
@@ -173,7 +174,7 @@ class Feeds:
         connection = next(each for shared, each in self._open if shared.feed is feed)
         if not connection.opening.done():
             raise ConnectionError(connection.failure)
-        await tasks.in_own_task(feed.source.check_broker())
+        await in_untraced_task(feed.source.check_broker())
 
     def _connected(self) -> dict[str, bool]:
         """Return whether each feed reaches its broker, without those for which that is unknown."""

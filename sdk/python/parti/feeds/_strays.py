@@ -17,6 +17,7 @@ from parti.feeds import _tasks as tasks
 from parti.feeds._retries import describe
 from parti.feeds._source import Source
 from parti_common.text.listing import first_of
+from parti_common.untraced import in_untraced_task
 
 logger = logging.getLogger("parti.feeds")
 
@@ -39,7 +40,7 @@ async def keep_counting(source: Source, report: Callable[[int | None, str], None
         began_s = time.monotonic()
         try:
             async with tasks.guarded_call():
-                strays = await tasks.in_own_task(source.stray_records())
+                strays = await in_untraced_task(source.stray_records())
         except Exception as error:  # noqa: BLE001 - any error of the broker's client
             logger.info("cannot count the stray records of %s: %s", source.name, describe(error))
             strays = None

@@ -21,6 +21,7 @@ from parti.entities import _limits as limits
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti_common.formats.entity_calls import DATABASE_PROBLEM_CHARS_MAX
 from parti_common.text.passwords import without_passwords
+from parti_common.untraced import untraced
 from parti_proto import app_pb2, app_pb2_grpc
 
 
@@ -93,6 +94,6 @@ async def _report(address: str, problem: str) -> None:
         with contextlib.suppress(grpc.aio.AioRpcError):
             request = app_pb2.ReportDatabaseRequest(problem=problem)
             stub = app_pb2_grpc.WorkerStub(sidecar.channel)  # type: ignore[no-untyped-call]
-            await stub.ReportDatabase(request, timeout=limits.TIDY_EVERY_S)
+            await untraced().run(stub.ReportDatabase, request, timeout=limits.TIDY_EVERY_S)
     finally:
         await sidecar.close()

@@ -8,16 +8,17 @@ on, the other calls leave one to them.
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import logging
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
+from contextvars import Context
 from dataclasses import dataclass
 from typing import Any, Final
 
 from parti.entities.stores._postgres_session import Session, is_harmless
 from parti_common.net.backoff import Backoff, Schedule
+from parti_common.untraced import untraced
 
 logger = logging.getLogger("parti.entities")
 
@@ -210,8 +211,8 @@ class Pool:
             session.connection.terminate()
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Start a task in an empty context, because it serves other callers too."""
-        task = asyncio.create_task(work, name="parti-postgres", context=contextvars.Context())
+        """Start a task in an empty, untraced context, because it serves other callers too."""
+        task = untraced(Context()).run(asyncio.create_task, work, name="parti-postgres")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task

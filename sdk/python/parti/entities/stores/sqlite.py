@@ -39,6 +39,7 @@ from parti.entities.stores._interface import (
 )
 from parti.entities.stores._sqlite_receipts import SqliteRows, all_receipts
 from parti.entities.stores._sqlite_tables import copy_changes, has_changes
+from parti_common.untraced import untraced
 
 __all__ = ["MemoryStore", "SqliteStore"]
 
@@ -225,7 +226,7 @@ class SqliteStore(_Tables):
             self._database = self._database or _connect(str(self._path))
             return work(self._database)
 
-        return await asyncio.wrap_future(self._thread.submit(connected))
+        return await asyncio.wrap_future(self._thread.submit(untraced().run, connected))
 
     def _built_in_rows(self) -> SqliteRows:
         return SqliteRows(self._run, self._last_rows)
@@ -240,7 +241,7 @@ class MemoryStore(_Tables):
     """A `Store` for tests, which lives as long as this object."""
 
     def __init__(self) -> None:
-        self._database = _connect(":memory:")
+        self._database = untraced().run(_connect, ":memory:")
         weakref.finalize(self, self._database.close)
 
     async def close(self) -> None:
@@ -250,7 +251,7 @@ class MemoryStore(_Tables):
         return SqliteRows(self._run, self._last_rows)
 
     async def _run(self, work: Callable[[sqlite3.Connection], T]) -> T:
-        return work(self._database)
+        return untraced().run(work, self._database)
 
 
 def _connect(path: str) -> sqlite3.Connection:
@@ -271,7 +272,8 @@ def _with_values(
     for start in range(0, len(rows), _STATEMENT_ROWS_MAX):
         some = rows[start : start + _STATEMENT_ROWS_MAX]
         marks = ",".join([f"({','.join('?' * len(some[0]))})"] * len(some))
-        found += database.execute(statement.format(f"VALUES {marks}"), list(chain(*some)))
+        # `+=` would fail for the cursor of a tracer, which is a proxy.
+        found.extend(database.execute(statement.format(f"VALUES {marks}"), list(chain(*some))))
     return found
 
 

@@ -1,0 +1,61 @@
+"""A tracer records the application's queries, and none of parti's polls and commits."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+from contextlib import ExitStack
+
+import pytest
+
+from parti_cli.dev.launching import import_path_environment
+from tests.feeds.servers import running
+from tests.support import tracers
+from tests.support.loopback import reran_with_only_loopback
+from tests.support.mock_collector import running_mock_collector
+from tests.support.postgres import running_postgres
+
+pytestmark = [pytest.mark.external, pytest.mark.slow]
+
+SERVERS = {"redis": ["redis-server"], "nats": ["nats-server"], "kafka": ["java", "kafka"]}
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize(
+    ("name", "database", "kind"),
+    [
+        ("opentelemetry", "postgres", "redis"),
+        ("opentelemetry", "sqlite", "nats"),
+        ("opentelemetry", "sqlite", "kafka"),
+        ("ddtrace", "postgres", "redis"),
+    ],
+)
+def test_a_worker_exports_only_the_spans_of_the_application(
+    request, tmp_path, name, database, kind
+):
+    if reran_with_only_loopback(request, name, "postgres", *SERVERS[kind]):
+        return
+    with ExitStack() as stack:
+        collector = stack.enter_context(running_mock_collector())
+        broker = stack.enter_context(running(kind, tmp_path))
+        store = f"sqlite:///{tmp_path}/entities.db"
+        if database == "postgres":
+            store = stack.enter_context(running_postgres()).url
+        tracer, stream = getattr(tracers, name)(collector.url), asyncio.run(broker.stream())
+        worker = [sys.executable, "-m", "tests.traced.idle_worker", store, kind, broker.address]
+        environment = tracer.environment(import_path_environment())
+        environment["DD_TRACE_OTEL_ENABLED"] = "true"
+        environment["DD_TRACE_SAMPLING_RULES"] = '[{"tags":{"span.kind":"client"},"sample_rate":0}]'
+        subprocess.check_call([*tracer.launcher, *worker, stream], env=environment, timeout=200)
+    spans = sorted(collector.spans, key=lambda span: span.start_ns)
+    names = [span.name for span in spans]
+    idle, busy, end = (names.index(phase) for phase in ("idle", "busy", "end"))
+    assert names[idle + 1 : busy] == []
+    spans = spans[busy + 1 : end]
+    by_id = {span.span_id: span.name for span in spans}
+    queries = [by_id.get(span.parent_id) for span in spans if span.name.startswith("SELECT")]
+    assert sorted(queries) == ["dead letter", "handler", "turn"]
+    # The instrumentation of aiokafka cannot be kept from recording each received record.
+    expected = {"request", "handler", "dead letter", f"{stream} receive"}
+    assert {span.name for span in spans if not span.parent_id} <= expected
