@@ -6,6 +6,7 @@ rejected request (1).
 
 from __future__ import annotations
 
+import inspect
 import re
 import socket
 import ssl
@@ -71,7 +72,8 @@ class _Connection:
         self.channel = self._open()
 
     def _open(self) -> grpc.Channel:
-        return grpc.insecure_channel(self.address, options=_OPTIONS)
+        # Tracers wrap this function, and the streams of their channels cannot be cancelled.
+        return inspect.unwrap(grpc.insecure_channel)(self.address, options=_OPTIONS)
 
     def __enter__(self) -> Self:
         return self
@@ -199,7 +201,8 @@ class AdminConnection(_Connection):
             hint = "Name another folder with --tls-dir or PARTI_TLS_DIR."
             raise UsageError(str(error), hint=hint) from None
         name = [("grpc.ssl_target_name_override", credentials.cluster)]
-        return grpc.secure_channel(self.address, credentials.channel, options=[*_OPTIONS, *name])
+        secure_channel = inspect.unwrap(grpc.secure_channel)
+        return secure_channel(self.address, credentials.channel, options=[*_OPTIONS, *name])
 
     def _cannot_connect(self, reason: str) -> CannotConnectError:
         if not self._is_listening():

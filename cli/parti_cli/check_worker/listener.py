@@ -20,6 +20,7 @@ from parti_common.streams.errors import BadFrameError, Side, WireError, broken
 from parti_common.streams.frame_stream import FrameStream
 from parti_common.streams.framing import FrameKind
 from parti_common.streams.sockets import abstract_socket
+from parti_common.untraced import in_untraced_task
 from parti_proto import app_pb2, errors_pb2, stream_pb2
 
 __all__ = ["Listener"]
@@ -86,7 +87,7 @@ class Listener:
         except RuntimeError:
             hint = "Stop the program that uses this port, or choose another with --port."
             raise CliError(f"cannot listen at {self.address}", hint=hint) from None
-        await server.start()
+        await in_untraced_task(server.start())
         self._grpc = server
 
     async def close(self) -> None:

@@ -21,6 +21,7 @@ from parti_common.logs import event
 from parti_common.net.backoff import Schedule
 from parti_common.net.grpc_transport import Purpose
 from parti_common.net.unary_calls import call_unary
+from parti_common.untraced import untraced
 from parti_proto import peer_pb2
 from parti_raft.codec import decode_message
 from parti_shard.errors import MalformedFrameError, PartiError, Reason, refuse
@@ -155,11 +156,12 @@ class SnapshotSender:
         channel = await channel_to(self._sidecar, address, Purpose.SNAPSHOT, connect_ms)
         async with channel:
             offset = await self._ask_offset(channel, key)
-            call = channel.stream_unary(
+            invoke = channel.stream_unary(
                 SNAPSHOT_METHOD,
                 request_serializer=peer_pb2.SnapshotChunk.SerializeToString,
                 response_deserializer=peer_pb2.SnapshotReply.FromString,
-            )()
+            )
+            call = untraced().run(invoke)  # a traced call accepts no `write` before its reply
             try:
                 await self._stream(call, self._chunks(key, message, data, offset))
             except StreamBrokenError as error:
