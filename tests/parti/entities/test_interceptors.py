@@ -6,7 +6,9 @@ import asyncio
 import contextlib
 import contextvars
 import dataclasses
+import gc
 import logging
+import weakref
 
 import pytest
 
@@ -98,6 +100,32 @@ async def test_an_error_that_is_a_frozen_dataclass_passes_without_a_line(caplog)
         except FrozenError as error:
             found = error.n
     assert (found, errors(caplog)) == (1, [])
+
+
+@pytest.mark.parametrize("then", ["", "fail", "no"])
+@pytest.mark.parametrize("own", [None, KeyError, parti.EntityError])
+async def test_a_run_leaves_no_reference_cycle(then, own, monkeypatch):
+    managers = []
+
+    @contextlib.asynccontextmanager
+    async def raising():
+        yield
+        if own:
+            raise own
+
+    def interceptor(_call):
+        managers.append(weakref.ref(manager := raising()))
+        return manager
+
+    monkeypatch.setattr(logging.Logger, "handle", lambda *_: None)  # pytest would keep the error
+    async with Sandbox(Box, interceptors=[bind_user, interceptor]) as box:
+        gc.disable()
+        try:
+            with contextlib.suppress(parti.HandlerFailed, parti.EntityError):
+                await box.entity(Box, "a").add(then)
+            assert managers[0]() is None
+        finally:
+            gc.enable()
 
 
 async def test_what_a_task_writes_before_the_interceptors_end_is_saved_with_the_turn():
