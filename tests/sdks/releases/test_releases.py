@@ -14,7 +14,14 @@ import pytest
 
 from tests.kube.testbed.commands import run
 from tests.programs import BUILD_S, Built, program
-from tests.released.programs import RELEASE_0_3, RELEASE_0_4, TODAY, released, released_tree
+from tests.released.programs import (
+    LAST_RELEASE,
+    RELEASE_0_3,
+    RELEASE_0_4,
+    TODAY,
+    released,
+    released_tree,
+)
 from tests.sdks.deployment import deployment, wait_until, with_host
 from tests.support.sdks import go_app, node_tool, typescript_sdk
 from tools.sdk_packages import GO_MODULE
@@ -50,19 +57,21 @@ def sdks_of(commit: str) -> Path:
     return Built(commit[:12], build).get("released-sdks")
 
 
-def application(language: str, release: str, folder: Path) -> list[str]:
+def application(language: str, release: str, folder: Path, commit: str = "") -> list[str]:
+    """Build a release's application with that release's SDK, or with the SDK of `commit`."""
     folder.mkdir()
+    commit = commit or COMMITS.get(release, "")
     if language == "typescript":
-        sdk = sdks_of(COMMITS[release]) / language if release in COMMITS else typescript_sdk()
+        sdk = sdks_of(commit) / language if commit else typescript_sdk()
         (folder / "node_modules").mkdir()
         (folder / "node_modules/parti").symlink_to(sdk)
         (folder / "node_modules/zod").symlink_to(program("typescript-tools") / "zod")
         return ["node", shutil.copy(HERE / "app.mjs", folder), release]
     for name in ("main.go", f"item_{release}.go", *(() if release == "0.3" else ("journal.go",))):
         shutil.copy(HERE / "go" / name, folder)
-    if release == "today":
+    if not commit:
         return go_app(folder)
-    sdk = sdks_of(COMMITS[release]) / language
+    sdk = sdks_of(commit) / language
     needs = f'require {GO_MODULE} v0.0.0\nreplace {GO_MODULE} => "{sdk}"\n'
     (folder / "go.mod").write_text(f"module app\ngo 1.24\n{needs}")
     command, environment = ["go", "build", "-trimpath"], {**os.environ, "CGO_ENABLED": "0"}
@@ -120,3 +129,17 @@ def test_no_value_is_wrong_after_any_deployment(tmp_path):
                 entries.append(added[0])
                 found = [declared(x, release) for x in call("Journal.add", "both", added[0])]
                 assert found == [declared(x, release) for x in entries], (language, release)
+
+
+@pytest.mark.parametrize("language", ["typescript", "go"])
+def test_the_last_releases_sdk_works_with_todays_host_and_the_reverse(language, tmp_path):
+    old = application(language, "today", tmp_path / "old", LAST_RELEASE)
+    new = application(language, "today", tmp_path / "new")
+    items, store = [], f"sqlite:///{tmp_path}/entities.db"
+    with deployment(tmp_path) as cluster:
+        for command, host in ((old, TODAY), (new, released(LAST_RELEASE))):
+            cluster.deploy(with_host(command, store, host.python), serves="Desk.read")
+            items.append(new_item(len(items), "today"))
+            assert "ok" in cluster.call("Desk.add", "a", items[-1:])
+            assert cluster.call("Desk.read", "a") == {"ok": items}
+            assert cluster.call("Journal.add", "a", items[-1:]) == {"ok": items}
