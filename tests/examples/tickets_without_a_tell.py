@@ -1,5 +1,6 @@
 """The tickets example with the mistake that the guide warns of: a call in place of a tell."""
 
+import asyncio
 import os
 
 import parti
@@ -15,6 +16,7 @@ class Order(tickets.Order, name="Order"):
     async def place(self, buyer: str, show: str, seats: list[int]) -> None:
         if self.status == "new":
             await self.entity(Order, self.key).begin(buyer, show, seats)
+            await asyncio.sleep(0.3)  # a check for fraud; without it, a sale loses only few orders
             await self.entity(Show, show).hold(self.key, seats)
 
 
