@@ -112,7 +112,7 @@ def test_errors_and_traces_in_a_cluster(language, request, tmp_path, monkeypatch
         for path in raised.glob("*/*"):
             key = path.parent.name
             is_due = key.startswith(("to-", "reminds"))
-            expected[path.name, key if is_due else f"user-{key}", (key,)] += 1
+            expected["bug", key if is_due else f"user-{key}", (key,)] += 1
         wait_until(lambda: len(events(collector)) >= expected.total())
     assert Counter(events(collector)) == expected
 

@@ -24,7 +24,7 @@ type (
 	turn  = parti.Turn[state]
 )
 
-// fail returns an error once for each key, and notes it in a file whose name is the error's text.
+// fail returns an error once for each key, and notes that in the key's folder.
 func fail(ctx context.Context, key string) error {
 	sentry.GetHubFromContext(ctx).AddBreadcrumb(&sentry.Breadcrumb{Category: "test", Message: key}, nil)
 	select {
@@ -32,12 +32,12 @@ func fail(ctx context.Context, key string) error {
 		return ctx.Err()
 	case <-time.After(20 * time.Millisecond):
 	}
-	folder, text := filepath.Join(os.Getenv("RAISED"), key), key+" "+rand.Text()
+	folder := filepath.Join(os.Getenv("RAISED"), key)
 	if _, err := os.Stat(folder); err == nil {
 		return nil
 	}
-	check(os.MkdirAll(filepath.Join(folder, text), 0o700))
-	return errors.New(text)
+	check(os.MkdirAll(filepath.Join(folder, rand.Text()), 0o700))
+	return errors.New("bug")
 }
 
 var (

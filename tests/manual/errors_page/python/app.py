@@ -20,14 +20,13 @@ import parti
 
 
 async def fail(key: str) -> None:
-    """Raise once for each key, and note it in a file whose name is the error's text."""
+    """Raise once for each key, and note that in the key's folder."""
     sentry_sdk.add_breadcrumb(category="test", message=key)
     await asyncio.sleep(0.02)
     folder = Path(os.environ["RAISED"], key)
     if not os.access(folder, os.F_OK):
-        text = f"{key} {uuid.uuid4()}"
-        os.makedirs(folder / text)  # noqa: PTH103
-        raise ValueError(text)
+        os.makedirs(folder / str(uuid.uuid4()))  # noqa: PTH103
+        raise ValueError("bug")
 
 
 class Shop(parti.Entity):

@@ -13,16 +13,15 @@ import { traceHeaders, traceMethods } from "./trace-methods.mjs";
 
 const spanProcessors = [new BatchSpanProcessor(new OTLPTraceExporter())];
 new NodeTracerProvider({ spanProcessors }).register();
-Sentry.init({ dsn: process.env.SENTRY_DSN });
 
-/** Throws once for each key, and notes it in a file whose name is the error's text. */
+/** Throws once for each key, and notes that in the key's folder. */
 async function fail({ key, signal }: { key: string; signal: AbortSignal }): Promise<void> {
   Sentry.addBreadcrumb({ category: "test", message: key });
   await sleep(20, undefined, { signal });
-  const [folder, text] = [`${process.env.RAISED}/${key}`, `${key} ${randomUUID()}`];
+  const folder = `${process.env.RAISED}/${key}`;
   if (existsSync(folder)) return;
-  mkdirSync(`${folder}/${text}`, { recursive: true });
-  throw new Error(text);
+  mkdirSync(`${folder}/${randomUUID()}`, { recursive: true });
+  throw new Error("bug");
 }
 
 const Other = remote<{ turn(): void; reserve(): void; ship(): void }>("Shop");
