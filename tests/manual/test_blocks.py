@@ -91,7 +91,8 @@ RUN: dict[str, dict[str, str]] = {
     "examples/search/README.md": {"console": "examples/test_search.py"},
     "docs/build/errors.md": dict.fromkeys(
         ("python", "ts", "go", "console"), "manual/errors_page/test_recipes.py"
-    ),
+    )
+    | {"sh": "traced/test_own_queries.py"},
     "docs/build/items.md": {"python": "parti/test_items.py"},
     "docs/build/jetstream.md": dict.fromkeys(("python", "go"), "consumers/test_consume.py"),
     "docs/build/entities/node.md": {"ts": "sdks/test_node_libraries.py"},

@@ -1,7 +1,7 @@
 """A worker with entities, a feed and a lock: `idle_worker STORE BROKER ADDRESS STREAM`.
 
-It handles one record, idles, and handles another. Each of these phases begins with a span that
-marks it. The application's own queries are made in spans named after the function.
+It needs the guide's `trace_methods.py`. After its start, it idles and then handles a call and a
+record. Spans mark these phases.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import sys
 from contextlib import closing
 
 from opentelemetry import trace
+from trace_methods import trace_methods
 
 import parti
 from parti.entities import _limits as entity_limits
@@ -27,8 +28,8 @@ tracer = trace.get_tracer("test")
 HANDLED = []
 
 
-def query(name):
-    with tracer.start_as_current_span(name), closing(sqlite3.connect(":memory:")) as database:
+def query():
+    with closing(sqlite3.connect(":memory:")) as database:
         database.cursor().execute("SELECT 1")
 
 
@@ -37,11 +38,12 @@ class Counter(parti.Entity):
 
     async def add(self) -> None:
         self.count += 1
-        query("turn")
+        query()
 
 
 async def handle(message):
-    query("handler")
+    with tracer.start_as_current_span("handler"):
+        query()
     if message.payload == b"bad":
         raise ValueError
     HANDLED.append(message)
@@ -49,7 +51,8 @@ async def handle(message):
 
 
 async def put_aside(message, _error):
-    query("dead letter")
+    with tracer.start_as_current_span("dead letter"):
+        query()
     HANDLED.append(message)
 
 
@@ -59,7 +62,9 @@ async def main(store, kind, address, stream):
     async with (
         FakeSidecar(partitions=1) as entities,
         FakeSidecar(partitions=1) as records,
-        parti.EntityWorker(Counter, address=entities.address, store=store),
+        parti.EntityWorker(
+            Counter, address=entities.address, store=store, interceptors=[trace_methods]
+        ),
         parti.Worker(handle, records.address, sources=[feed]),
         parti.Client(entities.address) as client,
         client.lock("leader", ttl=1),

@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import shlex
+import shutil
 import subprocess
 import sys
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
 from parti_cli.dev.launching import import_path_environment
 from tests.feeds.servers import running
+from tests.manual.errors_page.apps import PAGE, write_recipes
+from tests.manual.pages import blocks
 from tests.support import tracers
 from tests.support.loopback import reran_with_only_loopback
 from tests.support.mock_collector import running_mock_collector
@@ -19,6 +25,18 @@ from tests.support.postgres import running_postgres
 pytestmark = [pytest.mark.external, pytest.mark.slow]
 
 SERVERS = {"redis": ["redis-server"], "nats": ["nats-server"], "kafka": ["java", "kafka"]}
+
+
+def run_as_printed(tracer, folder, *arguments):
+    """Run the worker with the interceptor and the commands of docs/build/errors.md."""
+    write_recipes("python", folder)
+    shutil.copy(Path(__file__).with_name("idle_worker.py"), folder / "worker.py")
+    [printed] = [code for code in blocks(PAGE, "sh") if tracer.script in code]
+    script = f'{tracer.script}() {{ {shlex.join(tracer.launcher)} "$@"; }}\n{printed.strip()} "$@"'
+    environment = tracer.environment(import_path_environment())
+    environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{environment['PATH']}"
+    command = ["bash", "-c", script, "bash", *arguments]
+    subprocess.check_call(command, cwd=folder, env=environment, timeout=200)
 
 
 @pytest.mark.timeout(300)
@@ -43,11 +61,7 @@ def test_a_worker_exports_only_the_spans_of_the_application(
         if database == "postgres":
             store = stack.enter_context(running_postgres()).url
         tracer, stream = getattr(tracers, name)(collector.url), asyncio.run(broker.stream())
-        worker = [sys.executable, "-m", "tests.traced.idle_worker", store, kind, broker.address]
-        environment = tracer.environment(import_path_environment())
-        environment["DD_TRACE_OTEL_ENABLED"] = "true"
-        environment["DD_TRACE_SAMPLING_RULES"] = '[{"tags":{"span.kind":"client"},"sample_rate":0}]'
-        subprocess.check_call([*tracer.launcher, *worker, stream], env=environment, timeout=200)
+        run_as_printed(tracer, tmp_path, store, kind, broker.address, stream)
     spans = sorted(collector.spans, key=lambda span: span.start_ns)
     names = [span.name for span in spans]
     idle, busy, end = (names.index(phase) for phase in ("idle", "busy", "end"))
@@ -55,7 +69,9 @@ def test_a_worker_exports_only_the_spans_of_the_application(
     spans = spans[busy + 1 : end]
     by_id = {span.span_id: span.name for span in spans}
     queries = [by_id.get(span.parent_id) for span in spans if span.name.startswith("SELECT")]
-    assert sorted(queries) == ["dead letter", "handler", "turn"]
+    assert sorted(queries) == ["Counter.add", "dead letter", "handler"]
+    [method] = [span for span in spans if span.name == "Counter.add"]
+    assert (by_id[method.parent_id], method.service) == ("request", "shop")
     # The instrumentation of aiokafka cannot be kept from recording each received record.
     expected = {"request", "handler", "dead letter", f"{stream} receive"}
     assert {span.name for span in spans if not span.parent_id} <= expected
