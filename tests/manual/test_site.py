@@ -28,6 +28,8 @@ FIRST_RESULTS = {
     "streaming": "streaming",
     "WebSocket": "gateway/index",
     "agent": "examples/agent/index",
+    "voter": "glossary",
+    "entity": "glossary",
 }
 
 
