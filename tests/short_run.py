@@ -56,7 +56,12 @@ GROUPS: Final = {
     "the agent in a browser": Group(("examples/test_agent.py",), ("examples/agent/",)),
     "a real model": Group(
         ("examples/embeddings/",),
-        ("examples/embeddings/", "tests/examples/embeddings/", "docs/build/computing.md"),
+        (
+            "examples/embeddings/",
+            "tests/examples/embeddings/",
+            "docs/build/computing.md",
+            "docs/build/model-per-key.md",
+        ),
         ("example-embeddings",),
     ),
     "Java": Group(

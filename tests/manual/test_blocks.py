@@ -87,6 +87,11 @@ RUN: dict[str, dict[str, str]] = {
         "python": "manual/test_computing_page.py",
         "console": "examples/embeddings/test_real_model.py",
     },
+    "docs/build/model-per-key.md": {
+        "python": "manual/test_computing_page.py",
+        "console": "examples/embeddings/test_real_model.py",
+    },
+    "docs/build/cpu-bound.md": {"python": "manual/test_computing_page.py"},
     "examples/embeddings/README.md": {"console": "examples/embeddings/test_real_model.py"},
     "examples/search/README.md": {"console": "examples/test_search.py"},
     "docs/build/errors.md": dict.fromkeys(

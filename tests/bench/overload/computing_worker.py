@@ -26,7 +26,7 @@ class BusyError(Exception):
 
 
 async def in_thread(function, *arguments):
-    """Compute as docs/build/computing.md advises."""
+    """Compute as docs/build/cpu-bound.md advises."""
     try:
         async with asyncio.timeout(0.25):
             await cores.acquire()

@@ -1,4 +1,4 @@
-"""The embeddings example and docs/build/computing.md, with all-MiniLM-L6-v2 on real clusters."""
+"""The embeddings example and the guides to models, with all-MiniLM-L6-v2 on real clusters."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.external, pytest.mark.process, pytest.mark.timeout(400)]
 
-PAGE = DOCS / "build/computing.md"
+PAGES = (DOCS / "build/computing.md", DOCS / "build/model-per-key.md")
 TEXTS = [*DOCUMENTS["bakery"], *DOCUMENTS["garage"], "Crème brûlée, 蛋糕 and 🎂. " * 8]
 # The model's direct result: each text alone, without the example's padding, grouping and pooling.
 DIRECTLY = """
@@ -100,7 +100,8 @@ def test_the_session_of_the_example_prints_what_it_shows(tmp_path):
 
 def test_the_sessions_of_the_page_print_what_they_show(tmp_path):
     with DevCluster(tmp_path / ".parti" / "dev"):
-        follow(PAGE, tmp_path)
+        for page in PAGES:
+            follow(page, tmp_path)
 
 
 def test_a_wrong_folder_is_named(monkeypatch):
@@ -169,7 +170,7 @@ async def test_searches_equal_the_direct_result_through_an_added_drained_and_kil
 @pytest.mark.long
 @pytest.mark.alone
 async def test_forty_keys_with_a_model_each_never_hold_more_than_ten(tmp_path, monkeypatch):
-    files = {code[2:].partition("\n")[0]: code for code in blocks(PAGE, "python")}
+    files = {code[2:].partition("\n")[0]: code for x in PAGES for code in blocks(x, "python")}
     for name in ("model.py", "tenants.py"):
         (tmp_path / name).write_text(files[name])
     page, expected = module(monkeypatch, "tenants", files["tenants.py"]), direct_vectors(QUESTIONS)
