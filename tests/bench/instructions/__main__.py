@@ -3,6 +3,7 @@
 Real processes run under valgrind, so a busy machine hardly changes the counts. They leave out the
 kernel and cold caches, and overstate large copies: confirm a gain with `tests.bench.against`.
 The count of entity calls is less exact, because the size of their commits varies.
+The parts `states`, `tells` and `idle` use PostgreSQL. `states` counts one of 64 concurrent calls.
 The counts of a build are kept until its files change.
 """
 
@@ -19,23 +20,24 @@ from pathlib import Path
 
 from tests.bench.builds import CACHE, add_build_arguments, chosen_builds
 from tests.bench.instructions.callgrind import Costs
-from tests.bench.instructions.parts import PARTS, count
+from tests.bench.instructions.parts import PARTS, Choices, count
 
 LOAD_FILES = [
-    Path(__file__).with_name(f"{x}.py") for x in ("application", "callgrind", "parts", "sender")
+    Path(__file__).with_name(f"{x}.py")
+    for x in ("application", "callgrind", "parts", "sender", "shop")
 ]
 
 
-def counts_of(part: str, build: Path, trips: int) -> dict[str, dict[str, Costs]]:
+def counts_of(part: str, build: Path, choices: Choices) -> dict[str, dict[str, Costs]]:
     """Return the result of `count`, from the cache if the programs and the loads are unchanged."""
     packages = sorted({f"{each.name} {each.version}" for each in distributions()})
-    digest = hashlib.sha256(f"{sys.version} {packages} {trips}".encode())
+    digest = hashlib.sha256(f"{sys.version} {packages} {choices}".encode())
     for path in sorted([*build.glob("*.so"), *build.glob("parti*/**/*.py")]) + LOAD_FILES:
         digest.update(path.read_bytes())
     kept = CACHE / f"{part}-{digest.hexdigest()[:16]}.json"
     if not kept.exists():
         CACHE.mkdir(parents=True, exist_ok=True)
-        kept.write_text(json.dumps(count(part, build, trips)))
+        kept.write_text(json.dumps(count(part, build, choices)))
     return json.loads(kept.read_text(), object_hook=Counter)
 
 
@@ -64,14 +66,16 @@ def main() -> None:
     add_build_arguments(parser)
     parser.add_argument("--only", choices=PARTS, nargs="+", default=list(PARTS))
     parser.add_argument("--trips", type=int, default=256, help="lone round trips in each window")
+    parser.add_argument("--loads", nargs="+", default=[""], help="parts of the loads' names")
+    parser.add_argument("--partitions", type=int, default=16, help="of the parts on PostgreSQL")
     parser.add_argument("--functions", type=int, default=0, help="list this many for each load")
     parser.add_argument("--jobs", type=int, default=2, help="clusters that run at a time")
     given = parser.parse_args()
-    builds = chosen_builds(given)
+    builds, choices = chosen_builds(given), Choices(given.trips, given.partitions, given.loads)
     print("| Instructions of a round trip | Before | After | Ratio | After, by process |")
     with ThreadPoolExecutor(given.jobs) as pool:
         jobs = [
-            {build: pool.submit(counts_of, part, build, given.trips) for build in set(builds)}
+            {build: pool.submit(counts_of, part, build, choices) for build in set(builds)}
             for part in given.only
         ]
         for by_build in jobs:

@@ -1,4 +1,7 @@
-"""A program with the Python SDK, which makes as many round trips as each line of its input says."""
+"""A program with the Python SDK, which makes as many round trips as each line of its input says.
+
+Further words on the line are arguments of the load.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +11,7 @@ import sys
 import uvloop
 
 import parti
+from tests.bench.instructions.shop import KINDS
 
 PAYLOAD = b"x" * 256
 VALUE = b"x" * 64
@@ -32,6 +36,14 @@ async def entity_calls(client: parti.Client, trips: int) -> None:
         assert len(set(await asyncio.gather(*calls))) == 1
 
 
+async def shop_calls(client: parti.Client, trips: int, kind: str, method: str, keys: str) -> None:
+    async def call(key: str) -> None:
+        for _ in range(trips):
+            await getattr(client.entity(KINDS[kind], key, timeout=TIMEOUT_S), method)()
+
+    await asyncio.gather(*map(call, KEYS[: int(keys)]))
+
+
 async def puts(client: parti.Client, trips: int) -> None:
     for _ in range(trips):
         await client.kv.put(KEYS[0], VALUE, timeout=TIMEOUT_S)
@@ -43,11 +55,12 @@ async def gets(client: parti.Client, trips: int) -> None:
 
 
 async def serve(kind: str, address: str) -> None:
-    work = {"messages": messages, "entities": entity_calls, "puts": puts, "gets": gets}[kind]
+    work = {x.__name__: x for x in (messages, entity_calls, shop_calls, puts, gets)}[kind]
     async with parti.Client(address) as client:
         await client.ready(timeout=TIMEOUT_S)
         while line := await asyncio.to_thread(sys.stdin.readline):
-            await work(client, int(line))
+            trips, *words = line.split()
+            await work(client, int(trips), *words)
             print("done", flush=True)
 
 
