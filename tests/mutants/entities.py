@@ -16,6 +16,7 @@ _HOST: Final = "tests/parti_host/test_failures.py::test_"
 _LOGS: Final = "tests/parti/entities/test_logs.py::test_"
 _REPAIRS: Final = "tests/parti_host/test_repairs.py::test_"
 _LOST: Final = "tests/parti/entities/test_lost_commits.py::test_"
+_TIMETABLE: Final = "tests/parti/entities/database/test_timetable.py::test_"
 _MODEL: Final = "tests/model/test_counterexamples.py::test_"
 
 ENTITIES: Final = (
@@ -72,6 +73,69 @@ ENTITIES: Final = (
         "self._changed[name] = self._turns",
         "pass",
         (_TRAPS + "a_scan_that_overlaps_a_deletion_does_not_run_the_reminder[sqlite]",),
+    ),
+    Mutant(
+        "idle-partition-not-woken",
+        "a tell to an idle partition waits for the next rescan",
+        "parti/entities/_runtime/due/scheduler.py",
+        "Scheduler.expect",
+        "self._timetable.activate(holding)",
+        "pass",
+        (_TIMETABLE + "every_query_and_message_is_that_of_a_full_scan[0]",),
+    ),
+    Mutant(
+        "idle-partition-not-rescanned",
+        "a tell whose notification was lost never runs",
+        "parti/entities/_runtime/due/scheduler.py",
+        "Scheduler.rescan",
+        "self._timetable.activate(holding)",
+        "pass",
+        (_TIMETABLE + "every_query_and_message_is_that_of_a_full_scan[1]",),
+    ),
+    Mutant(
+        "polled-partition-stays-idle",
+        "a partition is polled without end after its first reminder",
+        "parti/entities/_runtime/due/scheduler.py",
+        "Scheduler._poll",
+        "self._timetable.activate(holding)",
+        "pass",
+        (_TIMETABLE + "every_query_and_message_is_that_of_a_full_scan[0]",),
+    ),
+    Mutant(
+        "idle-partition-keeps-changes",
+        "a partition that only sends tells keeps their names in memory",
+        "parti/entities/_runtime/due/scheduler.py",
+        "Scheduler.saved",
+        "self._timetable.activate(holding)  # its agenda may forget the change now",
+        "pass",
+        (_TIMETABLE + "every_query_and_message_is_that_of_a_full_scan[0]",),
+    ),
+    Mutant(
+        "waiting-partition-idle",
+        "tells that wait for newer code are not tried again in time",
+        "parti/entities/_runtime/due/agenda.py",
+        "Agenda.idle_until_ms",
+        "return -math.inf if self.queues or self._waiting else self._cursor.next_ms",
+        "return -math.inf if self.queues else self._cursor.next_ms",
+        (_TIMETABLE + "every_query_and_message_is_that_of_a_full_scan[1]",),
+    ),
+    Mutant(
+        "idle-partition-polled-without-room",
+        "a full worker polls for rows that it cannot load",
+        "parti/entities/_runtime/due/timetable.py",
+        "Timetable.next_polls",
+        "if room.new_queues:",
+        "if True:",
+        (_TIMETABLE + "every_query_and_message_is_that_of_a_full_scan[0]",),
+    ),
+    Mutant(
+        "released-partition-polled",
+        "a worker polls for the reminders of a partition that has left it",
+        "parti/entities/_runtime/holdings.py",
+        "Holdings.release",
+        "self.timetable.remove(holding)",
+        "pass",
+        (_TIMETABLE + "a_reloaded_partition_is_polled_only_once",),
     ),
     Mutant(
         "lost-tell-saved",

@@ -17,6 +17,7 @@ from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._runtime.common import Batcher, Common, DatabaseUnavailableError, logger
 from parti.entities._runtime.database_check import DatabaseCheck
+from parti.entities._runtime.due.timetable import Timetable
 from parti.entities._runtime.indexed_receipts import IndexedReceipts
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.receipts import Receipts
@@ -41,6 +42,7 @@ class Holdings:
         self, common: Common, memory: Memory, cluster_id: Callable[[], str], database: DatabaseCheck
     ) -> None:
         self.held: dict[int, Holding] = {}
+        self.timetable = Timetable()
         self.changed = asyncio.Event()  # wakes the scheduler to poll for reminders and tells
         # A fence that was refused because the database belongs to another cluster.
         self._refused = asyncio.Queue[Fence](1)
@@ -100,6 +102,7 @@ class Holdings:
             retaking.cancel()
         if holding := self.held.pop(partition, None):
             holding.dropped = True
+            self.timetable.remove(holding)
             holding.receipts.clear()
             self._memory.drop(holding)
 
@@ -184,6 +187,7 @@ class Holdings:
             receipts.clear()
             raise
         self.held[fence.partition] = Holding(fence, taken.buckets, receipts, now_ms)
+        self.timetable.add(self.held[fence.partition])
         self.changed.set()
 
     async def _check_database(self, *, record: bool) -> None:

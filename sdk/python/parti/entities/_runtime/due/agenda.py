@@ -181,6 +181,10 @@ class Agenda:
                 self._end_backlog(entity)
                 del self.queues[entity]
 
+    def idle_until_ms(self) -> float:
+        """Return the time of the next poll if nothing else needs attention, and otherwise -inf."""
+        return -math.inf if self.queues or self._waiting else self._cursor.next_ms
+
     def next_poll_ms(self, room: Room) -> float:
         """Return when a poll may find rows for which there is room."""
         return min((cursor.next_ms for _, cursor in self._with_room(room)), default=math.inf)

@@ -33,6 +33,7 @@ class Scheduler:
         self.pacer = Pacer(common.pauses)
         self._common = common
         self._held = holdings.held
+        self._timetable = holdings.timetable
         self._wake = holdings.changed
         self._send = send
         self._running: set[Queue] = set()
@@ -45,6 +46,7 @@ class Scheduler:
     def expect(self, holding: Holding, at_ms: float) -> None:
         """Note that the database has a new row with this time for a partition of this worker."""
         holding.agenda.expect(at_ms)
+        self._timetable.activate(holding)
         if at_ms < self._sleeps_until_ms:
             self._wake.set()
 
@@ -54,11 +56,13 @@ class Scheduler:
         """
         for holding in self._held.values():
             holding.agenda.expect(0)
+            self._timetable.activate(holding)
         self._wake.set()
 
     def saved(self, effect: Effect) -> None:
         """Notify the owners of the rows that a turn has saved, and note which keep failing."""
         holding = effect.cell.holding
+        self._timetable.activate(holding)  # its agenda may forget the change now
         if holding.failing:
             holding.failing.difference_update(effect.due)
         if effect.failing and len(holding.failing) < limits.DUE_FAILING_MAX:
@@ -106,27 +110,24 @@ class Scheduler:
             self._wake.clear()
             self._send_hints()
             now_ms = self._common.now_ms()
-            for holding in self._held.values():
-                holding.agenda.between_polls()
-                holding.agenda.end_waits(now_ms)
-            room = self._room()
-            times = {holding: holding.agenda.next_poll_ms(room) for holding in self._held.values()}
-            if due := sorted((one for one in times if times[one] <= now_ms), key=times.__getitem__):
-                await self._poll(due[: limits.BATCH_ITEMS_MAX], now_ms, room)
+            room = self._room(self._timetable.between_polls(now_ms))
+            due, next_ms = self._timetable.next_polls(now_ms, room)
+            if due:
+                await self._poll(due, now_ms, room)
                 await asyncio.sleep(limits.POLL_PAUSE_S)
                 await self.pacer.wait()  # so that rows are not loaded faster than they can start
                 continue
-            self._sleeps_until_ms = min(times.values(), default=math.inf)
-            sleep_s = min((self._sleeps_until_ms - now_ms) / 1000, limits.TIDY_EVERY_S)
+            self._sleeps_until_ms = next_ms
+            sleep_s = min((next_ms - now_ms) / 1000, limits.TIDY_EVERY_S)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(sleep_s):
                     await self._wake.wait()
 
-    def _room(self) -> Room:
+    def _room(self, loaded: list[Queue]) -> Room:
         """Return how many more due rows the worker may load. Further entities are admitted only
         when enough fit to justify a query.
         """
-        queues = self._running.union(*(x.agenda.queues.values() for x in self._held.values()))
+        queues = self._running.union(loaded)
         free = limits.DUE_ENTITIES_MAX - len(queues)
         free_bytes = max(0, limits.DUE_BYTES_MAX - sum(queue.size_bytes for queue in queues))
         return Room(
@@ -136,6 +137,8 @@ class Scheduler:
         )
 
     async def _poll(self, holdings: list[Holding], now_ms: int, room: Room) -> None:
+        for holding in holdings:
+            self._timetable.activate(holding)
         share = room._replace(
             new_queues=math.ceil(room.new_queues / len(holdings)),
             new_bytes=limits.COMMIT_BYTES_TARGET // len(holdings),
