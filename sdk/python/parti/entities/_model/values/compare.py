@@ -109,9 +109,12 @@ class Comparison:
     def _attributes(self, xs: Column, ys: Column) -> bool:
         ours, theirs = records.attributes_of_all(xs), records.attributes_of_all(ys)
         for name in set().union(*ours, *theirs):
-            # A dataclass field with `init=False` may exist only as an attribute of the class.
-            default = getattr(type(xs[0]), name, records.MISSING)
-            columns = [x.get(name, default) for x in ours], [y.get(name, default) for y in theirs]
+            try:
+                columns = [x[name] for x in ours], [y[name] for y in theirs]
+            except KeyError:
+                # A dataclass field with `init=False` may exist only as an attribute of the class.
+                other = getattr(type(xs[0]), name, records.MISSING)
+                columns = [x.get(name, other) for x in ours], [y.get(name, other) for y in theirs]
             if not self.same(*columns):
                 return False
         return True
