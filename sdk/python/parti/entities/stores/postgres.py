@@ -116,13 +116,18 @@ class PostgresStore:
         return Taken(owner, buckets, frozenset(tokens))
 
     async def commit(self, writes: Sequence[Write]) -> frozenset[int]:
-        reads, fences, states, due = list[Any](), list[Any](), list[Any](), list[Any]()
+        reads, fences, states = [], [], []
+        due: list[Any] = []  # `list[Any]()` would raise and catch an error internally
         for write in writes:
             modulus, partition, _, token = write.fence
-            reads += [(token, *name, revision) for name, revision in write.revisions.items()]
+            for (kind, key), revision in write.revisions.items():
+                reads.append((token, kind, key, revision))
             fences.append((modulus, partition, token, write.receipts_until_ms, write.receipts))
-            states += [(token, *name, *(row or (None,) * 2)) for name, row in write.states.items()]
-            due += [(token, *(row or name + (None,) * 5)) for name, row in write.due.items()]
+            for (kind, key), saved in write.states.items():
+                version, data = saved or (None, None)
+                states.append((token, kind, key, version, data))
+            if write.due:
+                due += [(token, *(row or name + (None,) * 5)) for name, row in write.due.items()]
             if write.tells:
                 due += [(token, *name, *_MUST_EXIST) for name in tells_to_check(write)]
         # The routine takes NULL for no reads or due rows. asyncpg is slow to encode an empty array.
