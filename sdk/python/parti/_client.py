@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from contextlib import aclosing
 from datetime import timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 import grpc
 import grpc.aio
@@ -145,9 +146,8 @@ class Client:
             timeout: seconds allowed for each call.
             headers: sent with each call beside the current trace; the method's `self.headers`.
         """
-        from parti.entities._model.proxy import Proxy  # noqa: PLC0415  # loaded on first use
-
-        return cast("E", Proxy(self, kind, key, call_id, timeout, headers))
+        proxy: E = proxy_class()(self, kind, key, call_id, timeout, headers)
+        return proxy
 
     async def cancel(
         self,
@@ -427,6 +427,14 @@ async def until_room(link: Link, batch: Batch, item: Item) -> None:
             text = "this client held too many other messages until the deadline"
             raise NotExecuted(text, Reason.DEADLINE_EXCEEDED)
         await batch.wait_for_one()
+
+
+@functools.cache
+def proxy_class() -> Any:
+    """Load the entities on first use. An import in each call would cost a tenth of that call."""
+    from parti.entities._model.proxy import Proxy  # noqa: PLC0415
+
+    return Proxy
 
 
 def item_of(link: Link, message: Outgoing, deadline: float) -> Item:

@@ -10,7 +10,7 @@ from datetime import timedelta
 from types import TracebackType
 from typing import Any, Self
 
-from parti._client import Client, each_of
+from parti._client import Client, each_of, proxy_class
 from parti._errors import PartiError
 from parti._kv.client import Kv
 from parti._kv.item_sets import ItemSet
@@ -177,9 +177,7 @@ class SyncClient:
         headers: Mapping[str, str] | None = None,
     ) -> Any:
         """Return a proxy for an entity, with blocking methods. The proxy is untyped."""
-        from parti.entities._model.proxy import Proxy  # noqa: PLC0415  # loaded on first use
-
-        return Proxy(self._client, kind, key, call_id, timeout, headers, self._running())
+        return proxy_class()(self._client, kind, key, call_id, timeout, headers, self._running())
 
     def cancel(
         self,

@@ -94,7 +94,7 @@ class Caller:
         return self._ask(call)
 
     async def _ask(self, call: Call) -> Received:
-        payload, attempts = pack(call), Attempts(time.monotonic(), self.timeout_s)
+        payload, began_s, attempts = pack(call), time.monotonic(), None
         left_s, send = self.timeout_s, self.transport.send
         while True:
             try:
@@ -103,6 +103,7 @@ class Caller:
                 )
                 return _received(reply.payload)
             except _FAILURES as error:
+                attempts = attempts or Attempts(began_s, self.timeout_s)
                 left_s = await _pause(attempts, error)
 
     async def follow(self, call: Call, after: str | None) -> AsyncGenerator[Event[Received], None]:
