@@ -53,7 +53,7 @@ NESTED_CALLS: Final = (
         "callers-exclude-deeper-calls",
         "an entity with many callers admits none of their callees",
         _ADMISSION,
-        "shared_slot",
+        "check_shared_room",
         "if free <= limits.PLACES // 2:",
         "if True:",
         (_ALL_DEPTHS,),

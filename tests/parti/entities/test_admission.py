@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from parti.entities import _limits as limits
-from parti.entities._runtime.admission import BusyError, HeldCredits, shared_slot
+from parti.entities._runtime.admission import BusyError, HeldCredits, check_shared_room
 from parti.entities._runtime.streaming.subscriptions import Subscriptions
 from tests.parti_shard.router_fakes import INBOUND, WORKER, forward, make_bench
 from tests.support.seeds import chosen_seeds
@@ -51,11 +51,12 @@ class Worker:
             with ExitStack() as stack:
                 self._held.take(cell, depth)
                 stack.callback(self._held.give_back, cell)
-                stack.enter_context(shared_slot(cell, depth, free - 1))
+                check_shared_room(cell, depth, free - 1)
                 self._stack.push(stack.pop_all())
         except BusyError:
             return False
         self.calls += 1
+        cell.shared_calls += 1
         self._admitted.append((partition, key))
         return True
 

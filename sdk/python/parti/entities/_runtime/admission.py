@@ -7,8 +7,7 @@ That backlog can therefore wait here, in order.
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from parti._serving.handler import GiveBack
@@ -129,9 +128,8 @@ async def acquire_turn(request: Request, *, despite_cancellation: bool = False) 
     await cell.lock.acquire(request.message, despite_cancellation=despite_cancellation)
 
 
-@contextlib.contextmanager
-def shared_slot(cell: Cell, depth: int, free: int) -> Iterator[None]:
-    """Count a running shared call; raise BusyError if its entity has too many.
+def check_shared_room(cell: Cell, depth: int, free: int) -> None:
+    """Raise BusyError if an entity has too many running shared calls for another.
 
     The limit grows with the depth, so that callers cannot use up the slots of their callees. An
     entity gets no more slots than its worker has `free`, so that slow ones leave some to others.
@@ -142,8 +140,3 @@ def shared_slot(cell: Cell, depth: int, free: int) -> Iterator[None]:
         most = min(most, max(1, free))
     if cell.shared_calls >= most:
         raise BusyError(f"{cell.shared_calls} shared calls of this entity are running already")
-    cell.shared_calls += 1
-    try:
-        yield
-    finally:
-        cell.shared_calls -= 1

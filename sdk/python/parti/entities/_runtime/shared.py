@@ -19,11 +19,12 @@ from parti.entities._model.activity import SharedCall
 from parti.entities._model.answers import answer
 from parti.entities._model.logs import Logs
 from parti.entities._model.values.codec import warn_once
-from parti.entities._runtime.admission import Admission, BusyError, shared_slot
+from parti.entities._runtime.admission import Admission, BusyError, check_shared_room
 from parti.entities._runtime.cleanup_calls import CleanupCalls
 from parti.entities._runtime.code import Code
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.logs import open_logs
+from parti.entities._runtime.python.time_limit import limited
 from parti.entities._runtime.repeats import Repeats
 from parti.entities._runtime.request import Request
 
@@ -64,8 +65,12 @@ class SharedCalls:
             if not (request.call.generated or depth):
                 request.identify()
                 self._repeats.compare_arguments(request, self._repeats.first_arguments(request))
-            with shared_slot(cell, depth, limits.PLACES * (depth + 1) - self._count):
+            check_shared_room(cell, depth, limits.PLACES * (depth + 1) - self._count)
+            cell.shared_calls += 1
+            try:
                 return await self._run(request, state, logs)
+            finally:
+                cell.shared_calls -= 1
         finally:
             self._count -= 1
             self._admission.held.give_back(cell)
@@ -94,9 +99,8 @@ class SharedCalls:
         shared = SharedCall(call, cell.id[1], timeout_s, on_first_call, sent.headers, logs, sent)
         shared.await_call = functools.partial(self._cleanups.call, request)
         try:
-            async with limit:
-                run = self._code.shared(cell, state, request.target, shared, msgpack=msgpack)
-                return await _held_if_cut_off(shared, run)
+            run = self._code.shared(cell, state, request.target, shared, msgpack=msgpack)
+            return await limited(limit, _held_if_cut_off(shared, run))
         except GiveBack as error:
             if not shared.call_counts:
                 raise

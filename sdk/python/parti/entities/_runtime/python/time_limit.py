@@ -32,6 +32,18 @@ async def within(timeout_s: float, work: Coroutine[Any, Any, Any], title: str) -
         del limit, waits_for  # both lead to an error that references this frame
 
 
+async def limited(limit: asyncio.Timeout, work: Coroutine[Any, Any, bytes]) -> bytes:
+    """Await the work, and enter the limit only if it suspends."""
+    try:
+        rest = resumed(work, work.send(None))
+    except StopIteration as end:
+        result: bytes = end.value
+    else:
+        async with limit:
+            result = await rest
+    return result
+
+
 def _too_long(title: str, timeout_s: float) -> TimeoutError:
     return TimeoutError(f"{title} ran longer than {timeout_s:g} s")
 
