@@ -113,5 +113,6 @@ async def test_a_call_is_not_sent_again_after_two_workers_died_with_it(box: Sand
         await GATES["g"].reached.wait()
         GATES["g"].reached.clear()
         box.sidecar.drop_worker()
-    with pytest.raises(parti.UnknownOutcome, match="two workers died"):
+    with pytest.raises(parti.UnknownOutcome, match="two workers died") as caught:
         await call
+    assert "no time" not in str(caught.value)

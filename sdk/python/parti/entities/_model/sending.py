@@ -315,7 +315,7 @@ async def _pause(attempts: Attempts, error: Exception) -> float:
     elif (pause_s := attempts.pause_after(failure, time.monotonic())) is not None:
         await asyncio.sleep(pause_s)
         return attempts.left_s(time.monotonic())
-    elif failure.executed != Executed.NO:
+    elif failure.executed != Executed.NO and not attempts.fatal:
         failure = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, "no time was left to repeat it")
     outcome = attempts.outcome(failure)
     kind = NotExecuted if outcome.executed == Executed.NO else UnknownOutcome
