@@ -20,7 +20,12 @@ _RETRIED = "The SDK waits and tries again."
 _HELD_MAX = entities.COMMON_CREDITS - entities.CREDITS_PER_DEPTH * (entities.DEPTH_MAX + 1)
 
 ENTITIES = (
-    row("A key", size(sdk.KEY_BYTES_MAX), "The call is refused.", f"{ENTITY_TEST}[key]"),
+    row(
+        "A key, which must not be empty or contain NUL",
+        size(sdk.KEY_BYTES_MAX),
+        "The call is refused.",
+        f"{ENTITY_TEST}[key]",
+    ),
     row(
         "The name of a kind, a method, a log or a reminder",
         size(entities.NAME_BYTES_MAX),
