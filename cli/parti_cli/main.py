@@ -182,6 +182,8 @@ def root() -> None:
 def main() -> None:
     """Entry point."""
     output.escape_unencodable()
+    if (logging := sys.modules.get("logging")) and logging.root.handlers:
+        logging.basicConfig(format="%(message)s")  # a tracer's handler would hide the warnings
     try:
         root(prog_name="parti", obj=_OWN_PROCESS, windows_expand_args=False)
     except SystemExit as ended:

@@ -57,9 +57,9 @@ async def put_aside(message, _error):
 
 
 async def main(store, kind, address, stream):
-    source = source_of(kind, address, stream, 1)
-    feed = Feed(source, dead_letters=put_aside, attempts=1)
+    feed = Feed(source_of(kind, address, stream, 1), dead_letters=put_aside, attempts=1)
     async with (
+        source_of(kind, address, stream, 1) as source,
         FakeSidecar(partitions=1) as entities,
         FakeSidecar(partitions=1) as records,
         parti.EntityWorker(
