@@ -62,6 +62,7 @@ _ORDER = (
     "test_database.py",
     "test_autoscaling.py",
     "test_resizing.py",
+    "test_policies.py",
     "test_scaling_bench.py",
     "test_operating.py",
     "test_encryption.py",

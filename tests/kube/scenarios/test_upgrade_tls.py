@@ -55,6 +55,16 @@ def test_the_upgrade_fails_no_message_and_changes_no_name(fleet, version, images
     assert encrypted(harness)[0] == "True"
 
 
+def test_common_labels_replace_no_pod_of_an_upgraded_cluster(fleet):
+    _, harness = fleet
+    before, unlabelled = harness.processes(), f"--selector=parti.dev/cluster={NAME},!team"
+    with harness.scenario("common labels after the upgrade", graceful=True):
+        harness.change(commonMetadata={"labels": {"team": "shop"}})
+        kinds = KINDS.replace("pod,", "")
+        harness.wait("the labels", lambda: not harness.kubectl.items(kinds, unlabelled))
+    assert harness.processes() == before
+
+
 def test_the_pods_leave_their_secret_to_an_ingress(fleet, version):
     if SECRETS[version] != FORMER:
         pytest.skip("only clusters from before 0.7 have a Secret with the name of an Ingress's")
