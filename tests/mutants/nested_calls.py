@@ -56,6 +56,6 @@ NESTED_CALLS: Final = (
         "check_shared_room",
         "if free <= limits.PLACES // 2:",
         "if True:",
-        (_ALL_DEPTHS,),
+        (_WORKER_TESTS + "an_entity_with_more_callers_than_free_places_admits_their_callees",),
     ),
 )

@@ -98,6 +98,13 @@ def test_each_depth_is_admitted_and_delivered_beside_all_lower_ones(seed):
     assert not worker.undelivered((0, 0), (PARTITIONS - 1, 0))
 
 
+def test_an_entity_with_more_callers_than_free_places_admits_their_callees():
+    worker = Worker()
+    assert all(worker.call(3, "A", 0, 0) for _ in range(limits.PLACES))
+    assert all(worker.call(3, "A", 1, key) for key in range(3 * limits.PLACES))
+    assert worker.call(4, "A", 0, 0)
+
+
 def test_calls_that_are_spread_over_the_partitions_get_all_places():
     worker = Worker()
     for number in range(limits.SUBSCRIPTIONS_MAX):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 import parti
-from tests.process.waiting.clusters import hosted_cluster, python_cluster, run_graph
+from tests.process.waiting.clusters import TIMEOUT_S, hosted_cluster, python_cluster, run_graph
 from tests.process.waiting.graphs import (
     ALL_PARTITIONS,
     CALLERS_KEY,
@@ -91,8 +91,8 @@ HOSTED = pytest.param("hosted", marks=pytest.mark.external)
 RELEASED_WORKER = pytest.param("released_worker", marks=pytest.mark.external)
 
 
-async def check(address, graph):
-    assert await run_graph(address, graph) == graph.calls.calls(), graph
+async def check(address, graph, timeout_s=TIMEOUT_S):
+    assert await run_graph(address, graph, timeout_s) == graph.calls.calls(), graph
 
 
 @pytest.mark.parametrize("budget", SMALL)
@@ -117,10 +117,11 @@ async def test_a_large_generated_graph_finishes(cluster, seed):
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize("budget", LARGE)
 @pytest.mark.parametrize("cluster", ["one_member", HOSTED], indirect=True)
 async def test_the_largest_graphs_finish(cluster, budget):
-    await check(cluster, LARGE[budget])
+    await check(cluster, LARGE[budget], timeout_s=300)  # up to 32,000 calls
 
 
 @pytest.mark.long
