@@ -62,4 +62,5 @@ def unreported_line(members: Iterable[admin_pb2.Member | admin_pb2.MemberTraffic
 
 def _listed(names: list[str]) -> str:
     # Sort by length first, so that "m2" comes before "m10".
-    return first_of(sorted(names, key=lambda name: (len(name), name)), NAMES_SHOWN_MAX)
+    ordered = sorted(names, key=lambda name: (len(name), name))
+    return first_of(ordered, NAMES_SHOWN_MAX)

@@ -18,7 +18,7 @@ from parti.feeds._proofs import ProvingSource
 from parti.feeds._source import NotOpenError
 from parti.feeds._tasks import SharedCall
 from parti.nats._consumer import ConsumerLostError, Consumers, Pulls
-from parti.nats._dead_letters import SUBJECT_HEADER, headers_for
+from parti.nats._dead_letters import SUBJECT_HEADER, HeaderLines, headers_for
 from parti.nats._layout import Layout, hash_in_subjects, stored_layout
 from parti.nats._positions import (
     Positions,
@@ -335,7 +335,9 @@ class NatsStream(ProvingSource):
             "belonged to this partition were not read"
         )
 
-    async def _store(self, subject: str, payload: bytes, headers: Mapping[str, str] | None) -> None:
+    async def _store(
+        self, subject: str, payload: bytes, headers: dict[str, str] | HeaderLines | None
+    ) -> None:
         if not all(map(is_token, subject.split("."))):
             raise ValueError(f"cannot publish to {subject!r}: use no wildcards or empty tokens")
         size_bytes = len(payload) + _encoded_bytes(headers)
@@ -353,7 +355,7 @@ class NatsStream(ProvingSource):
             ) from error
 
 
-def _encoded_bytes(headers: Mapping[str, str] | None) -> int:
+def _encoded_bytes(headers: dict[str, str] | HeaderLines | None) -> int:
     """Return the size of the header block that nats-py sends."""
     if headers is None:
         return 0
