@@ -10,6 +10,7 @@ import asyncio
 import secrets
 import sys
 from collections.abc import Awaitable
+from contextlib import suppress
 from contextvars import Context, copy_context
 from typing import Any, TypeVar
 
@@ -20,7 +21,9 @@ def untraced(context: Context | None = None) -> Context:
     """Turn tracing off in a new context and return it. The default is a copy of the current one."""
     context = copy_context() if context is None else context
     if (trace := sys.modules.get("opentelemetry.trace")) is not None:
-        context.run(_suppress, trace, sys.modules["opentelemetry.context"])
+        # Another thread may still be importing these modules. Nothing is traced until it has ended.
+        with suppress(KeyError, AttributeError):
+            context.run(_suppress, trace, sys.modules["opentelemetry.context"])
     return context
 
 
