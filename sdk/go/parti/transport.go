@@ -71,6 +71,10 @@ func newTransport(address string) *transport {
 // close interrupts all requests, and closes the connections.
 func (t *transport) close() {
 	t.end()
+	t.closeIdle()
+}
+
+func (t *transport) closeIdle() {
 	(&http.Client{Transport: t.queued}).CloseIdleConnections()
 	(&http.Client{Transport: t.unqueued}).CloseIdleConnections()
 }
@@ -247,7 +251,8 @@ func interrupted(ctx context.Context, err error, executed Executed) *Error {
 	switch cause := context.Cause(ctx); {
 	case cause == nil && errors.Is(err, ErrClosed):
 		return newError("CANCELLED", executed, "%w", err)
-	case errors.Is(cause, context.DeadlineExceeded):
+	// An errgroup cancels with the error of another call, whose deadline was not this one's.
+	case errors.Is(cause, context.DeadlineExceeded) && ReasonOf(cause) == "":
 		return newError("DEADLINE_EXCEEDED", executed, "%w", cause)
 	case cause != nil:
 		return newError("CANCELLED", executed, "%w", cause)

@@ -53,6 +53,16 @@ func TestACallIsRepeatedUnderItsID(t *testing.T) {
 	equal(t, []string{(<-seen).URL.Query().Get("id"), (<-seen).URL.Query().Get("id")}, []string{id, id})
 }
 
+func TestTheTimeoutOfAnotherCallInItsGroupOnlyCancelsACall(t *testing.T) {
+	ctx, cancel := context.WithCancelCause(t.Context()) // as in an errgroup
+	client, _ := scripted(t, func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		cancel(&parti.Error{Reason: "DEADLINE_EXCEEDED", Executed: parti.ExecutedUnknown})
+		<-r.Context().Done()
+	})
+	equal(t, parti.ReasonOf(of(add.Call(ctx, client, "a", 1)).err), "CANCELLED")
+}
+
 func TestOnlyTheGeneratedIDOfASharedMethodIsMarked(t *testing.T) {
 	client, seen := scripted(t, answer("[]"), answer("[]"), answer("1"))
 	of(page.Call(t.Context(), client, "a", span{})).ok(t)
