@@ -102,12 +102,13 @@ func TestATurnThatReturnsEarlyAtItsTimeoutSavesNothing(t *testing.T) {
 	contains(t, response.Body.String(), `"failed"`, "deadline")
 }
 
-func TestAShutdownWaitsForARunningTurn(t *testing.T) {
+// freePort sets PORT. It returns the address, and a function that waits until it is open or closed.
+func freePort(t *testing.T) (net.Addr, func(bool)) {
 	listener := of(net.Listen("tcp", "127.0.0.1:0")).ok(t)
 	address := listener.Addr().(*net.TCPAddr)
 	_ = listener.Close()
 	t.Setenv("PORT", fmt.Sprint(address.Port))
-	waitUntilListening := func(want bool) {
+	return address, func(want bool) {
 		for tries := 0; tries < 3000; tries++ {
 			connection, err := net.Dial("tcp", address.String())
 			if err == nil {
@@ -119,6 +120,10 @@ func TestAShutdownWaitsForARunningTurn(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 	}
+}
+
+func TestAShutdownWaitsForARunningTurn(t *testing.T) {
+	address, waitUntilListening := freePort(t)
 	ctx, stop := context.WithCancel(t.Context())
 	kind, served := parti.NewKind[State]("Gauge"), make(chan error, 1)
 	parti.NewTurn(kind, "stop", func(t turn, _ none) (int, error) {
@@ -133,4 +138,26 @@ func TestAShutdownWaitsForARunningTurn(t *testing.T) {
 	defer response.Body.Close()
 	contains(t, of(bufio.NewReader(response.Body).ReadString('\n')).ok(t), `{"n":1,"ok":0,`)
 	equal(t, <-served, nil)
+}
+
+func TestAGoroutineOfASharedMethodCanCallAfterAShutdown(t *testing.T) {
+	sidecar := httptest.NewServer(answer("7"))
+	defer sidecar.Close()
+	t.Setenv("PARTI_URL", sidecar.URL)
+	address, waitUntilListening := freePort(t)
+	ctx, stop := context.WithCancel(t.Context())
+	kind, served, called := parti.NewKind[State]("Gauge"), make(chan error, 1), make(chan error, 1)
+	parti.NewShared(kind, "stop", func(s shared, _ none) (int, error) {
+		go func() {
+			stop()
+			<-served
+			called <- of(add.Call(context.WithoutCancel(s.Context()), s, "b", 1, parti.WithID("late"))).err
+		}()
+		return 0, nil
+	})
+	go func() { served <- parti.ServeContext(ctx, kind) }()
+	waitUntilListening(true)
+	body := strings.NewReader(line(1, "stop", "[]", "null", 600_000))
+	_ = of(http.Post("http://"+address.String()+"/parti/turns", "", body)).ok(t).Body.Close()
+	equal(t, <-called, nil)
 }
