@@ -115,8 +115,8 @@ export abstract class Caller {
         return { ...call, keepsUndefined, generated, place, shared: mode === "shared" };
       };
       if (mode !== "stream" && mode !== "watch") {
-        if (mayBeLogging(method, args)) return whenAwaited(() => this.#call(prepared, outer()));
-        return this.#call(prepared, outer());
+        const start = () => this.#call(prepared, outer());
+        return mayBeLogging(method, args, mode === "turn") ? whenAwaited(start) : start();
       }
       const open = (after?: string) => this.#stream(() => ({ ...prepared(), after }), mode);
       return Object.defineProperty(valuesOf(open()), AS_EVENTS, { value: open });

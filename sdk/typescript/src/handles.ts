@@ -33,9 +33,12 @@ export function isConversion(name: string): boolean {
   return CONVERSIONS.test(name);
 }
 
-/** @internal Returns whether a logger may have made a call. pino takes a handle for a request. */
-export function mayBeLogging(name: string, args: unknown[]): boolean {
-  return isConversion(name) || (name === "id" && args.length === 0);
+/**
+ * @internal Returns whether a logger may have made a call. pino takes a handle for a request, and
+ * calls `id`. But a declared turn of that name has an effect, which must not be dropped silently.
+ */
+export function mayBeLogging(name: string, args: unknown[], isTurn: boolean): boolean {
+  return isConversion(name) || (name === "id" && args.length === 0 && !isTurn);
 }
 
 /** @internal Returns a promise that begins its work only when it is awaited. */

@@ -33,6 +33,18 @@ for (const name of [...ORDINARY, "onModuleInit", "asymmetricMatch"]) {
   });
 }
 
+test("a turn named id runs although nobody awaits it", async () => {
+  const Odd = counting("id");
+  const sandbox = new Sandbox(Odd);
+  void sandbox.entity(Odd, "a").id?.();
+  void sandbox.entity(remote<Methods>("Odd", { id: "call" }), "a").id?.();
+  assert.equal(await sandbox.entity(Odd, "a").id?.(), 3);
+});
+
+test("a program can give a kind a helper with the name of a turn", () => {
+  assert.equal(Object.assign(counting("add"), { add: () => "helper" }).add(), "helper");
+});
+
 test("a method that only newer code has can still be called", async () => {
   const handle = new Sandbox(counting("newer")).entity(counting("older"), "a");
   assert.equal(await handle.newer?.(), 1);
