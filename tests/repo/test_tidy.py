@@ -174,6 +174,7 @@ _BAD = {
     "older reading": (rules.reading_of_0_8, "a\nif AS_0_8.get(): ...\n", "2: AS_0_8"),
     "machine path": (rules.machine_paths, 'open("/ro' + 'ot/x.db")', "1: /ro" + "ot/x.db"),
     "foreign host": (rules.foreign_hosts, f"see https://{_HOST}/simple", f"1: {_HOST}"),
+    "host after a user": (rules.foreign_hosts, "https:/" + f"/localhost@{_HOST}", f"1: {_HOST}"),
     "index option": (rules.foreign_hosts, "--index" + "-url x", "1: index" + "-url"),
     "unpinned": (rules.unpinned, "click>=8\n", "click>=8"),
     "unpinned by name": (rules.unpinned, f"a==1{_HASH}\nclick\n", "click"),

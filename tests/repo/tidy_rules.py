@@ -20,7 +20,7 @@ FILE_LINES_MAX = 700  # for other languages
 _UNFINISHED = ("TO" + "DO", "FIX" + "ME", "X" + "XX")
 _BANNED = re.compile(r"\b(" + "|".join(map(re.escape, _UNFINISHED)) + r")\b", re.IGNORECASE)
 _MACHINE_PATH = re.compile(r"(?<![\w./~-])/(?:work|root|home|tmp|Users)/[\w.-]+")
-_URL = re.compile(r"\bhttps?://([\w.-]+\w)")
+_URL = re.compile(r"\bhttps?://(?:\w+@)?([\w.-]+\w)")
 _INDEX_OPTION = re.compile("index" + "-url|--find" + "-links|trusted" + "-host")
 # Matches optional comments followed by a non-empty docstring, or by the end of the file.
 _DOCUMENTED = re.compile(r'(?:\s|#.*\n)*(?:r?"""\s*[^\s"]|\Z)')
