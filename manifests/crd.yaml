@@ -1925,8 +1925,8 @@ spec:
                     x-kubernetes-validations:
                     - rule: self.all(key, !key.startsWith('parti.dev/'))
                       message: keys that begin with parti.dev/ are reserved for the operator
-                    description: 'Labels, such as team: shop. The operator''s own are kept: app.kubernetes.io/name,
-                      instance, component and managed-by.'
+                    description: 'Labels, such as team: shop. They do not replace the four labels under
+                      app.kubernetes.io/ that the operator sets.'
                   annotations:
                     type: object
                     maxProperties: 32
