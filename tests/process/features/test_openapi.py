@@ -25,7 +25,7 @@ CHECKS = [
 DESCRIBED_AS = {"/v1/kv/": "/v1/kv", "/v1/entities/": "/v1/entities/{kind}/{method}"}
 
 
-def test_the_description_has_exactly_the_routes_of_the_api(tmp_path):
+async def test_the_description_has_exactly_the_routes_of_the_api(tmp_path):
     served = Sidecar(SidecarConfig(data_dir=tmp_path), Mock(), Mock(), Mock())._http._routes
     real = {
         (DESCRIBED_AS.get(path, path), method.lower())
