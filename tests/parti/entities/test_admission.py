@@ -1,16 +1,21 @@
-"""However a worker's limits are filled, a real owner still delivers the deepest callees."""
+"""However a worker's limits are filled, a real owner still delivers the deepest callees.
+
+The last test concerns when a shared call may begin.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import itertools
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from random import Random
 from types import SimpleNamespace
 
 import pytest
 
+from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
-from parti.entities._runtime.admission import BusyError, HeldCredits, check_shared_room
+from parti.entities._runtime.admission import Admission, BusyError, HeldCredits, check_shared_room
 from parti.entities._runtime.streaming.subscriptions import Subscriptions
 from tests.parti_shard.router_fakes import INBOUND, WORKER, forward, make_bench
 from tests.support.seeds import chosen_seeds
@@ -124,3 +129,18 @@ def test_ended_calls_leave_nothing_counted():
         held.give_back(cell)
     assert vars(held) == vars(HeldCredits({}))
     assert not holding.held_credits
+
+
+@pytest.mark.parametrize("obstacle", ["", "unsaved", "dropped", "ending", "unleased", "late"])
+async def test_a_read_skips_its_wait_only_if_that_would_end_immediately(obstacle):
+    unsaved = SimpleNamespace(outcome=asyncio.Future) if obstacle == "unsaved" else None
+    cell = SimpleNamespace(unsaved=unsaved, holding=SimpleNamespace(dropped=obstacle == "dropped"))
+    message = SimpleNamespace(ending=obstacle == "ending", remaining=float(obstacle != "late"))
+    request = SimpleNamespace(cell=cell, message=message)
+    admission = Admission(None, None, lambda: obstacle != "unleased", None)
+    with closing(admission.until_readable(request)) as wait:
+        try:
+            outcome = wait.send(None)
+        except (StopIteration, GiveBack) as end:
+            outcome = end
+    assert admission.is_readable(request) == isinstance(outcome, StopIteration) == (not obstacle)

@@ -98,6 +98,12 @@ class Admission:
         """Load the entity for a shared method."""
         await self._load(request.cell, request.target.kind)
 
+    def is_readable(self, request: Request) -> bool:
+        """Return whether `until_readable` would neither wait nor raise. Asking is much cheaper."""
+        cell, message = request.cell, request.message
+        is_blocked = cell.unsaved is not None or cell.holding.dropped or message.ending
+        return not is_blocked and self.has_lease() and message.remaining > 0
+
     async def until_readable(self, request: Request) -> None:
         """Wait until a shared method may read the entity's current state, or raise GiveBack."""
         await until_saved(request.cell)

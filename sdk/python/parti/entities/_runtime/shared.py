@@ -58,7 +58,8 @@ class SharedCalls:
             if not cell.state:
                 await self._admission.load(request)
             state, logs = cell.state, open_logs(self._common, cell, request.target.kind)
-            await self._admission.until_readable(request)
+            if not self._admission.is_readable(request):
+                await self._admission.until_readable(request)
             if logs is not None and cell.unsaved is None:
                 # The code may read the cell instead of `state` now, so the logs must match both.
                 state, logs.saved = cell.state, cell.logs
