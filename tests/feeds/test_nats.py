@@ -73,6 +73,23 @@ async def test_a_copy_of_a_missing_stream_is_created_with_a_warning(nats: Nats, 
     assert "LATE" not in caplog.text
 
 
+@pytest.mark.parametrize("error", [ApiError("denied"), ConnectionError("silent")])
+async def test_a_copy_is_created_if_its_original_cannot_be_checked(
+    nats, monkeypatch, caplog, error
+):
+    call, copy = Server.call, f"COPY_{error}"
+
+    async def failing(server, *arguments):
+        if server.stream == "HIDDEN":
+            raise error
+        return await call(server, *arguments)
+
+    monkeypatch.setattr(Server, "call", failing)
+    options = f"--subject 'hidden.*' --partitions 1 --server {nats.address}"
+    assert "created" in await parti_command(f"nats prepare {copy} --copy-of HIDDEN {options}")
+    assert f"HIDDEN exists: {error}" in caplog.text
+
+
 @pytest.mark.parametrize("headers", [{}, {"a": "b"}, {"tag": " grüße ", "empty": ""}])
 async def test_a_record_above_max_payload_is_rejected_without_a_reconnect(nats: Nats, headers):
     async with nats.source(await nats.stream()) as source:

@@ -109,7 +109,7 @@ async def _log_if_missing(original: Server) -> None:
             "there is no stream %s, so nothing is copied: check the name, or create it",
             original.stream,
         )
-    except ApiError as error:  # `prepare` needs no permission on the original
+    except (ApiError, ConnectionError) as error:  # `prepare` does not depend on the original
         logger.warning("cannot check whether stream %s exists: %s", original.stream, error)
     finally:
         await original.close()
