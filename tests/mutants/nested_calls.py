@@ -27,7 +27,7 @@ NESTED_CALLS: Final = (
         "nested subscriptions keep the places of callees for good",
         _NESTED,
         "NestedCalls.count",
-        "if message.is_shared and message.flow is not None:",
+        "if is_shared and message.flow is not None:",
         "if False:",
         (_TESTS + "subscriptions_take_no_places_from_callees",),
     ),

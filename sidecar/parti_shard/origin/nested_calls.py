@@ -17,17 +17,15 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final, Generic
 
+from parti_shard.messages.fair_queue import Item
 from parti_shard.messages.shared_calls import DEPTH_MAX
-
-if TYPE_CHECKING:
-    from parti_shard.origin.lanes import Outgoing
 
 BEYOND_WINDOW: Final = "beyond the window"  # the group that counts the calls in those places
 
 
-class NestedCalls:
+class NestedCalls(Generic[Item]):
     """The calls of one partition by depth, while its keys have separate queues."""
 
     __slots__ = ("_callees", "_callers", "_places", "parked")
@@ -37,37 +35,36 @@ class NestedCalls:
         # The unsettled messages by depth. A subscription may never end, so it is only a caller.
         self._callers = [0] * (DEPTH_MAX + 1)
         self._callees = [0] * (DEPTH_MAX + 1)
-        self.parked: dict[int, OrderedDict[Outgoing, None]] = {}  # by depth, oldest first
+        self.parked: dict[int, OrderedDict[Item, None]] = {}  # by depth, oldest first
 
-    def count(self, message: Outgoing, change: int) -> None:
+    def count(self, message: Item, depth: int, change: int, *, is_shared: bool) -> None:
         """Count a message that was queued for its owner (1) or has been settled (-1)."""
-        if message.is_shared and message.flow is not None:
+        if is_shared and message.flow is not None:
             self._callers[0] += change
             return
-        self._callees[message.depth] += change
-        if message.is_shared:
-            self._callers[message.depth] += change
+        self._callees[depth] += change
+        if is_shared:
+            self._callers[depth] += change
 
-    def add(self, message: Outgoing) -> None:
+    def add(self, message: Item, depth: int) -> None:
         """Record a message that was parked."""
-        if message.depth:
-            if message.depth not in self.parked:
-                self.parked[message.depth] = OrderedDict()
-            self.parked[message.depth][message] = None
+        if depth:
+            if depth not in self.parked:
+                self.parked[depth] = OrderedDict()
+            self.parked[depth][message] = None
 
-    def remove(self, message: Outgoing) -> None:
+    def remove(self, message: Item, depth: int) -> None:
         """Forget a message that is no longer parked."""
-        if message.depth:
-            del self.parked[message.depth][message]
-            if not self.parked[message.depth]:
-                del self.parked[message.depth]
+        if depth:
+            del self.parked[depth][message]
+            if not self.parked[depth]:
+                del self.parked[depth]
 
-    def may_pass(self, message: Outgoing) -> bool:
+    def may_pass(self, depth: int) -> bool:
         """Return whether a new message may be sent beyond the window."""
-        depth = message.depth
         return depth > 0 and depth not in self.parked and self._room(depth) > 0
 
-    def passing(self) -> list[Outgoing]:
+    def passing(self) -> list[Item]:
         """Return the parked messages of one depth that may be sent beyond the window."""
         for depth, messages in self.parked.items():
             if (room := self._room(depth)) > 0:

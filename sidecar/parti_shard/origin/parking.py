@@ -128,7 +128,7 @@ class Parking:
 
     def _uncount(self, lane: Lane, message: Outgoing) -> None:
         if lane.nested is not None:
-            lane.nested.remove(message)
+            lane.nested.remove(message, message.depth)
         if message in self.backlog:
             self.backlog.remove(message)
             self.backlog_bytes -= message.size_bytes
