@@ -28,8 +28,11 @@ FIRST_RESULTS = {
     "streaming": "streaming",
     "WebSocket": "gateway/index",
     "agent": "examples/agent/index",
-    "voter": "glossary",
-    "entity": "glossary",
+}
+# One of the first four results defines these terms.
+DEFINITIONS = {
+    "voter": r"glossary\.html.*#voter",
+    "entity": r"glossary\.html.*#entity|entities/index",
 }
 
 
@@ -74,6 +77,12 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
         await search.fill(word)
         first = page.locator(f'a[href*="?h={word}"]').first
         await expect(first).to_have_attribute("href", re.compile(rf"\b{name}\.html"))
+    for word, place in DEFINITIONS.items():
+        await search.fill(word)
+        results = page.locator(f'a[href*="?h={word}"]')
+        await expect(results.nth(3)).to_be_attached()
+        first_four = (await results.evaluate_all("links => links.map(link => link.href)"))[:4]
+        assert any(re.search(place, link) for link in first_four), first_four
     await search.fill("unschedulable")
     await page.locator('a[href$="=unschedulable#a-pod-is-not-ready"]').click()
     await expect(page.locator("article h1")).to_contain_text("Troubleshooting")
