@@ -6,7 +6,7 @@ import copy
 
 import pytest
 
-from parti.entities._model.values import decoding, records
+from parti.entities._model.values import records
 from tests.parti.entities.generated_models import case, outcome
 from tests.support.seeds import chosen_seeds
 
@@ -19,7 +19,6 @@ CASES = 90
 def test_saving_has_the_same_outcome_without_the_shortcuts(seed, monkeypatch):
     cases = [case(seed * CASES + number) for number in range(CASES)]
     quick = [outcome(hint, copy.deepcopy(value)) for hint, value in cases]
-    monkeypatch.setattr(decoding, "_validates_in_core", lambda _: False)
     monkeypatch.setattr(records, "attributes_of_all", lambda x: [*map(records.attributes, x)])
     for (hint, value), found in zip(cases, quick, strict=True):
         assert found == outcome(hint, copy.deepcopy(value)), f"PARTI_SEED={seed}: {value!r}"
