@@ -116,12 +116,19 @@ export abstract class Caller {
       };
       if (mode !== "stream" && mode !== "watch") {
         const start = () => this.#call(prepared, outer());
-        return mayBeLogging(method, args, mode === "turn") ? whenAwaited(start) : start();
+        return mayBeLogging(
+          method,
+          args,
+          mode === "turn" || (method === "id" && kind.mayHaveHooks === true),
+        )
+          ? whenAwaited(start)
+          : start();
       }
       const open = (after?: string) => this.#stream(() => ({ ...prepared(), after }), mode);
       return Object.defineProperty(valuesOf(open()), AS_EVENTS, { value: open });
     };
-    const has = (hook: string) => kind.modes.has(hook) || (!kind.code && isConversion(hook));
+    const has = (hook: string) =>
+      kind.mayHaveHooks === true || kind.modes.has(hook) || (!kind.code && isConversion(hook));
     return handleOf(invoke, has) as Calls<Methods>;
   }
 

@@ -22,7 +22,8 @@ export function handleOf(
 ): object {
   const get = (plain: Record<string | symbol, unknown>, name: string | symbol) => {
     if (name === Symbol.toPrimitive) return () => "[object Object]";
-    if (typeof name === "symbol" || (isHook(name) && !has(name))) return plain[name];
+    if (typeof name === "symbol" || name === "then" || (isHook(name) && !has(name)))
+      return plain[name];
     return (...args: unknown[]) => invoke(name, args);
   };
   return new Proxy({}, { get });
@@ -35,10 +36,10 @@ export function isConversion(name: string): boolean {
 
 /**
  * @internal Returns whether a logger may have made a call. pino takes a handle for a request, and
- * calls `id`. But a declared turn of that name has an effect, which must not be dropped silently.
+ * calls `id`. But a declared turn of such a name has an effect, which must not be dropped silently.
  */
 export function mayBeLogging(name: string, args: unknown[], isTurn: boolean): boolean {
-  return isConversion(name) || (name === "id" && args.length === 0 && !isTurn);
+  return !isTurn && (isConversion(name) || (name === "id" && args.length === 0));
 }
 
 /** @internal Returns a promise that begins its work only when it is awaited. */

@@ -22,14 +22,15 @@ for (const name of [...ORDINARY, "onModuleInit", "asymmetricMatch"]) {
       turns: { send: (c) => c.tell(Odd, "a")[name]?.() },
     });
     const sandbox = new Sandbox(Odd, Teller);
-    const elsewhere = remote<Methods>("Odd", ORDINARY.includes(name) ? {} : { [name]: "call" });
-    const handles = [sandbox.entity(Odd, "a"), sandbox.entity(elsewhere, "a")];
-    JSON.stringify([Odd, handles]);
+    const elsewhere = remote<Methods>("Odd");
+    const listed = remote<Methods>("Odd", { [name]: "call" }, { hideHooks: true });
+    const handles = [Odd, elsewhere, listed].map((kind) => sandbox.entity(kind, "a"));
+    JSON.stringify([Odd, handles[1]]);
     await sandbox.entity(Teller, "a").send();
     await sandbox.advance();
     const counts = [];
     for (const handle of handles) counts.push(await handle[name]?.().finally(() => undefined));
-    assert.deepEqual(counts, [2, 3]);
+    assert.deepEqual(counts, [2, 3, 4]);
   });
 }
 
@@ -37,8 +38,15 @@ test("a turn named id runs although nobody awaits it", async () => {
   const Odd = counting("id");
   const sandbox = new Sandbox(Odd);
   void sandbox.entity(Odd, "a").id?.();
-  void sandbox.entity(remote<Methods>("Odd", { id: "call" }), "a").id?.();
+  void sandbox.entity(remote<Methods>("Odd"), "a").id?.();
   assert.equal(await sandbox.entity(Odd, "a").id?.(), 3);
+});
+
+test("a declared turn named toJSON runs although nobody awaits it", async () => {
+  const Odd = counting("toJSON");
+  const handle = new Sandbox(Odd).entity(Odd, "a");
+  void handle.toJSON?.();
+  assert.equal(await handle.toJSON?.(), 2);
 });
 
 test("a program can give a kind a helper with the name of a turn", () => {

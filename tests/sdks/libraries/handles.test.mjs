@@ -86,7 +86,7 @@ for (const [name, use] of Object.entries(USES)) {
   test(`${name} calls no entity`, async (t) => {
     const client = new Client("http://127.0.0.1:1");
     const perform = t.mock.method(client, "perform", async () => 7);
-    for (const kind of [Cart, remote("Cart")]) {
+    for (const kind of [Cart, remote("Cart", {}, { hideHooks: true })]) {
       const handle = client.entity(kind, "a");
       for (const value of [handle, { session: { handle } }]) await use(value);
       await setImmediate();
