@@ -60,7 +60,7 @@ def run(project, *command):
     return done.returncode, done.stdout
 
 
-@pytest.mark.parametrize(("matchers", "count"), [("expect", 26), ("@vitest/expect", 25)])
+@pytest.mark.parametrize(("matchers", "count"), [("expect", 27), ("@vitest/expect", 26)])
 def test_libraries_call_no_handle_and_their_inputs_are_accepted(project, matchers, count):
     command = ["node", "--test", "--test-reporter=tap", "handles.test.mjs"]
     assert f"# pass {count}\n" in output(command, project, MATCHERS=matchers)

@@ -2,9 +2,9 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
-import type { CallOptions, Calls, Kind, Mode } from "./entity.js";
+import { type CallOptions, type Calls, type Kind, mayHave, type Mode } from "./entity.js";
 import { PartiError } from "./errors.js";
-import { handleOf, isConversion, mayBeLogging, whenAwaited } from "./handles.js";
+import { handleOf, isLoggersHook } from "./handles.js";
 import { type Headers, normalized, traceHeaders } from "./headers.js";
 import type { Line } from "./protocol.js";
 import type { Place } from "./sequences.js";
@@ -115,21 +115,15 @@ export abstract class Caller {
         return { ...call, keepsUndefined, generated, place, shared: mode === "shared" };
       };
       if (mode !== "stream" && mode !== "watch") {
-        const start = () => this.#call(prepared, outer());
-        return mayBeLogging(
-          method,
-          args,
-          mode === "turn" || (method === "id" && kind.mayHaveHooks === true),
-        )
-          ? whenAwaited(start)
-          : start();
+        const result = this.#call(prepared, outer());
+        // If a logger has made this call, its failure must not end the process or fail a method.
+        if (!mode && isLoggersHook(method)) result.catch(() => undefined);
+        return result;
       }
       const open = (after?: string) => this.#stream(() => ({ ...prepared(), after }), mode);
       return Object.defineProperty(valuesOf(open()), AS_EVENTS, { value: open });
     };
-    const has = (hook: string) =>
-      kind.mayHaveHooks === true || kind.modes.has(hook) || (!kind.code && isConversion(hook));
-    return handleOf(invoke, has) as Calls<Methods>;
+    return handleOf(invoke, (hook) => mayHave(kind, hook)) as Calls<Methods>;
   }
 
   /**

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { entity, type Kind, log, remote } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 
@@ -25,7 +26,7 @@ for (const name of [...ORDINARY, "onModuleInit", "asymmetricMatch"]) {
     const elsewhere = remote<Methods>("Odd");
     const listed = remote<Methods>("Odd", { [name]: "call" }, { hideHooks: true });
     const handles = [Odd, elsewhere, listed].map((kind) => sandbox.entity(kind, "a"));
-    JSON.stringify([Odd, handles[1]]);
+    JSON.stringify(Odd);
     await sandbox.entity(Teller, "a").send();
     await sandbox.advance();
     const counts = [];
@@ -34,20 +35,30 @@ for (const name of [...ORDINARY, "onModuleInit", "asymmetricMatch"]) {
   });
 }
 
-test("a turn named id runs although nobody awaits it", async () => {
-  const Odd = counting("id");
-  const sandbox = new Sandbox(Odd);
-  void sandbox.entity(Odd, "a").id?.();
-  void sandbox.entity(remote<Methods>("Odd"), "a").id?.();
-  assert.equal(await sandbox.entity(Odd, "a").id?.(), 3);
-});
+for (const name of ["toJSON", "toString", "valueOf", "id"]) {
+  test(`a method named ${name} runs although nobody awaits it`, async () => {
+    let runs = 0;
+    const methods = { [name]: () => ++runs };
+    for (const group of ["turns", "shared"]) {
+      const Odd = entity("Odd", { state: {}, [group]: methods }) as Kind<Methods>;
+      const sandbox = new Sandbox(Odd);
+      const listed = remote<Methods>("Odd", { [name]: "call" }, { hideHooks: true });
+      const ofOlderCopy = { name: "Odd", modes: new Map() };
+      for (const kind of [Odd, remote<Methods>("Odd"), listed, ofOlderCopy]) {
+        void sandbox.entity<Methods>(kind, "a")[name]?.();
+      }
+      await nextIteration();
+    }
+    assert.equal(runs, 8);
+  });
 
-test("a declared turn named toJSON runs although nobody awaits it", async () => {
-  const Odd = counting("toJSON");
-  const handle = new Sandbox(Odd).entity(Odd, "a");
-  void handle.toJSON?.();
-  assert.equal(await handle.toJSON?.(), 2);
-});
+  test(`a remote kind's missing ${name} fails only a caller that awaits it`, async () => {
+    const handle = new Sandbox(counting("add")).entity(remote<Methods>("Odd"), "a");
+    void handle[name]?.();
+    await nextIteration();
+    await assert.rejects(async () => handle[name]?.(), { reason: "NOT_FOUND" });
+  });
+}
 
 test("a program can give a kind a helper with the name of a turn", () => {
   assert.equal(Object.assign(counting("add"), { add: () => "helper" }).add(), "helper");
