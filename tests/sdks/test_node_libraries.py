@@ -83,12 +83,18 @@ def test_the_first_process_of_a_container_finishes_its_shutdown(project, steps, 
     assert ended == (code, "pid 1\n" + "flushed\n" * flushes)
 
 
-@pytest.mark.parametrize("others", ["", "sentry-first", "sentry-last"])
+@pytest.mark.parametrize("others", ["", "sentry-first", "sentry-last", "reporter"])
 def test_an_error_after_a_contained_one_ends_the_process(project, others):
     code, printed = run(project, "node", "crash.mjs", "timer", "both", others)
     before, _, after = printed.partition("answer: Error: careless\n")
     assert "Cart.careless failed" in before
     assert (code, "Error: careless" in after, "still running" in after) == (1, True, False)
+
+
+@pytest.mark.parametrize(("error", "others"), [("timer", "reporter"), ("rejection", "forwarder")])
+def test_an_error_of_a_method_is_contained_beside_other_listeners(project, error, others):
+    code, printed = run(project, "node", "crash.mjs", error, "method", others)
+    assert (code, "answer: Error: careless" in printed) == (0, True)
 
 
 def test_an_error_that_a_capture_callback_took_does_not_hide_the_next(project):

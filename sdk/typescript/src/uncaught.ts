@@ -7,19 +7,22 @@ const MARK = Symbol.for("parti.uncaughtListener");
 /**
  * Makes an unhandled rejection, or an exception of a timer or callback, fail the method that
  * started it. Node raises both as `uncaughtException`, in the asynchronous context of their origin.
- * The listener exists only for such an error. A permanent one would keep the process alive after
- * any other, because libraries such as Sentry exit only if they are the only listener.
  */
 export function containUncaughtErrors(): void {
   if (process.listeners("uncaughtExceptionMonitor").some((listener) => MARK in listener)) return;
   process.on("uncaughtExceptionMonitor", Object.assign(beforeUncaught, { [MARK]: true }));
+  process.on("uncaughtException", contain);
 }
 
-function beforeUncaught(error: unknown): void {
-  const invocation = invocations.getStore();
-  if (!invocation) return;
-  const contain = () => invocation.interrupt(error);
-  process.once("uncaughtException", contain);
-  // If a domain takes the error instead, the listener must not stay for the next one.
-  setImmediate(() => process.off("uncaughtException", contain));
+/**
+ * Removes the listener for an error outside a method, because libraries such as Sentry exit only if
+ * they are the only listener. Otherwise it must stay: some count only after sending their report.
+ */
+function beforeUncaught(): void {
+  process.off("uncaughtException", contain);
+  if (invocations.getStore()) process.on("uncaughtException", contain);
+}
+
+function contain(error: unknown): void {
+  invocations.getStore()?.interrupt(error);
 }

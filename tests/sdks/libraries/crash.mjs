@@ -17,9 +17,19 @@ async function startSentry() {
   (await import("@sentry/node")).init({ dsn: "http://key@127.0.0.1:1/1", transport });
 }
 
+// As Airbrake and Honeybadger do, it counts the listeners only after it has sent its report.
+function reportThenExit(error) {
+  console.error(error);
+  setTimeout(() => process.listenerCount("uncaughtException") === 1 && process.exit(1), 50);
+}
+
 const careless = () => (raise(), new Promise((resolve) => setTimeout(resolve, 200, "saved")));
 if (others.includes("sentry-first")) await startSentry();
 if (others.includes("listener")) process.on("uncaughtException", () => undefined);
+if (others.includes("reporter")) process.on("uncaughtException", reportThenExit);
+if (others.includes("forwarder")) {
+  process.on("unhandledRejection", (reason) => process.emit("uncaughtException", reason));
+}
 if (others.includes("capture")) process.setUncaughtExceptionCaptureCallback(() => undefined);
 const Cart = entity("Cart", { state: {}, turns: { careless } });
 const server = others.includes("no-parti") || (await serve([Cart], { port: 0 }));
