@@ -1,6 +1,6 @@
 package parti_test
 
-// These tests run in a sandbox and against a cluster, as those of entities_test.go do.
+// Most of these tests run in a sandbox and against a cluster, as those of entities_test.go do.
 
 import (
 	"context"
@@ -36,7 +36,7 @@ func TestEntitiesGoOnWhenTheirCallerLeaves(t *testing.T) {
 		"a turn with an ended context": {turn, 0, context.Canceled, parti.ErrNotExecuted, 0},
 		"a cancelled shared method":    {shared, patience, context.Canceled, parti.ErrUnknownOutcome, 1},
 		"a late shared method":         {shared, patience, context.DeadlineExceeded, parti.ErrUnknownOutcome, 0},
-		"a shared one with no time":    {shared, 0, context.DeadlineExceeded, parti.ErrNotExecuted, 0},
+		"a turn with no time":          {turn, 0, context.DeadlineExceeded, parti.ErrNotExecuted, 0},
 		"a cancelled stream":           {stream, patience, context.Canceled, parti.ErrUnknownOutcome, 0},
 		"a late stream":                {stream, patience, context.DeadlineExceeded, parti.ErrUnknownOutcome, 0},
 	} {
@@ -65,6 +65,12 @@ func TestEntitiesGoOnWhenTheirCallerLeaves(t *testing.T) {
 		}()
 	}
 	rows.Wait()
+}
+
+func TestASandboxCanBeReadAfterTheContextOfTheTestHasEnded(t *testing.T) {
+	sandbox := parti.NewSandbox(gauge)
+	of(add.Call(t.Context(), sandbox, "a", 1)).is(t, 1)
+	t.Cleanup(func() { of(read.Call(t.Context(), sandbox, "a", none{})).ok(t) })
 }
 
 func TestEntitiesDoNotReportTheirOwnFailureAsATimeout(t *testing.T) {

@@ -13,13 +13,14 @@ import (
 // ends a shared method and drops a turn that has not begun, but a running turn is saved. Only a
 // stream is rolled back when its caller leaves.
 func (s *Sandbox) call(ctx context.Context, c call) (json.RawMessage, error) {
-	if ctx.Err() != nil {
-		return nil, interrupted(ctx, nil, ExecutedNo)
-	}
 	method, err := s.methodOf(c)
 	switch {
 	case err != nil:
 		return nil, err
+	case ctx.Err() != nil && method.mode.writes():
+		return nil, interrupted(ctx, nil, ExecutedNo)
+	case ctx.Err() != nil: // unlike in a cluster, so that a test can read with t.Context() in t.Cleanup
+		return s.shared(ctx, c)
 	case method.mode == modeStream:
 		chunks := []json.RawMessage{}
 		_, err := s.turn(ctx, c, func(chunk json.RawMessage) error {
