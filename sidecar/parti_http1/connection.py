@@ -12,7 +12,7 @@ from typing import Final, cast
 import httptools
 
 from parti_http1.dialling import Endpoint, acknowledge_at_once, dial, skip_time_wait
-from parti_http1.stream_ends import closes_late, is_reusable_after_stream
+from parti_http1.stream_ends import closes_late
 
 HEAD_BYTES_MAX: Final = 64 << 10
 EXCERPT_BYTES: Final = 1_024  # how much of a body `fetch` keeps by default, for messages
@@ -174,10 +174,9 @@ class Connection(asyncio.Protocol):
                 self._end_stream(self._response.headers)
 
     def _end_stream(self, headers: dict[bytes, bytes]) -> None:
-        if not (self._keep and is_reusable_after_stream(headers.get(b"connection", b""))):
-            self.is_spent = True
-            self._keep = self._keep and closes_late(headers.get(b"server", b""))
-            skip_time_wait(self._transport)
+        connection, server = headers.get(b"connection", b""), headers.get(b"server", b"")
+        self.is_spent, self._keep = True, self._keep and closes_late(connection, server)
+        skip_time_wait(self._transport)
 
 
 def _is_chunked_event_stream(headers: dict[bytes, bytes]) -> bool:

@@ -52,15 +52,16 @@ class Ending:
 
 ENDINGS = {
     "llama.cpp's stream": Ending((EVENTS, CHUNKED, "Keep-Alive: timeout=5, max=100")),
-    "a stream that promises keep-alive": Ending((CHUNKED, KEEP_ALIVE, EVENTS), is_reused=True),
+    "a stream that promises keep-alive": Ending((CHUNKED, KEEP_ALIVE, EVENTS), closes_late=True),
+    "sse-starlette's stream": Ending((EVENTS, CHUNKED, KEEP_ALIVE, "server: uvicorn")),
     "that promise in another spelling": Ending(
-        (EVENTS, CHUNKED, "connection:x, Keep-Alive"), is_reused=True
+        (EVENTS, CHUNKED, "connection:x, Keep-Alive"), closes_late=True
     ),
     "that promise beside a close": Ending((EVENTS, CHUNKED, KEEP_ALIVE, CLOSE)),
     "that promise in another header": Ending((EVENTS, CHUNKED, f"X-{KEEP_ALIVE}")),
     "aiohttp's stream": Ending((EVENTS, CHUNKED, AIOHTTP), closes_late=True),
     "aiohttp's stream with the promise": Ending(
-        (EVENTS, CHUNKED, AIOHTTP, KEEP_ALIVE), is_reused=True
+        (EVENTS, CHUNKED, AIOHTTP, KEEP_ALIVE), closes_late=True
     ),
     "aiohttp's stream that announces its close": Ending((EVENTS, CHUNKED, AIOHTTP, CLOSE)),
     "aiohttp in another header": Ending((EVENTS, CHUNKED, f"X-{AIOHTTP}")),

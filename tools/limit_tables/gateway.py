@@ -59,7 +59,7 @@ GATEWAY = (
         "parti_gateway/test_handover.py::test_beyond_the_limit_only_idle_keys_are_evicted_again",
     ),
     row(
-        "Connections to aiohttp that stay open after an event stream, also at an HTTP worker",
+        "Unused connections that stay open after an event stream, also at an HTTP worker",
         f"{SPENT_MAX}, each for {span(SPENT_MS)}",
         "The oldest is closed.",
         "parti_http1/test_pool.py::test_beyond_the_limit_the_oldest_spent_connection_is_closed",

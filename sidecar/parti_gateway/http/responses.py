@@ -16,7 +16,7 @@ from parti_gateway.http.fields import (
     read_repaired_fields,
 )
 from parti_gateway.limits import RESPONSE_HEAD_BYTES_MAX
-from parti_http1.stream_ends import closes_late, is_reusable_after_stream
+from parti_http1.stream_ends import closes_late
 
 # Properties of the request that affect its response.
 FOR_HEAD: Final = 1
@@ -148,17 +148,13 @@ class ResponseReader:
             self.stays_open = persists and not self._flags & FOR_UPGRADE
             own = self._read_framing(status, special)
             if self._chunked is not None and _EVENT_STREAM.search(lines):
-                self._note_stream(lines, options)
+                self.is_spent, server = True, b"".join(_SERVER.findall(lines))
+                self.stays_open = self.stays_open and closes_late(b",".join(options), server)
         written = b"".join([b"HTTP/1.1 ", digits, b" ", phrase, b"\r", lines, b"\n", own, b"\r\n"])
         if status >= 200 or status == SWITCHING_PROTOCOLS:
             self.status, self.head = status, written
         elif not self._flags & FOR_HTTP10:
             self.interim += written
-
-    def _note_stream(self, lines: bytes, options: list[bytes]) -> None:
-        if not (self.stays_open and is_reusable_after_stream(b",".join(options))):
-            self.is_spent = True
-            self.stays_open = self.stays_open and closes_late(b"".join(_SERVER.findall(lines)))
 
     def _read_framing(self, status: int, special: dict[bytes, list[bytes]]) -> bytes:
         """Find where the body ends (RFC 9112, section 6.3); return the client's framing headers."""
