@@ -269,6 +269,7 @@ class Strict(BaseHTTPRequestHandler):
     forbidden = ()  # names that cannot be read, and prefixes that cannot be listed
     checksum = False  # whether an upload must have one, or must not
     listings = iter(())  # the statuses of the next listings, which have no rows
+    unlisted = ()  # names that no listing has yet
 
     def reply(self, status, body=b""):
         self.send_response(status)
@@ -291,7 +292,7 @@ class Strict(BaseHTTPRequestHandler):
                 f"<Contents><Key>{key}</Key><Size>{len(data)}</Size>"
                 "<LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
                 for key, data in self.objects.items()
-                if key.startswith(prefix)
+                if key.startswith(prefix) and key not in self.unlisted
             )
             self.reply(200, f"<ListBucketResult>{rows}</ListBucketResult>".encode())
 
@@ -360,17 +361,22 @@ def test_a_key_that_is_confined_to_its_directory_or_to_writing_suffices(run, mon
     assert objects == {f"a/{NAME}": FILE}
 
 
+@pytest.mark.parametrize("virtual_hosted", [False, True])
 @pytest.mark.parametrize("verb", ["save", "save --keep 1", "copy"])
-@pytest.mark.parametrize(("empty_listings", "code"), [(3, 0), (4, 1)], ids=["late", "never"])
-def test_a_backup_fails_unless_it_is_listed(run, monkeypatch, tmp_path, verb, empty_listings, code):
-    monkeypatch.setattr(locations, "LISTING_PAUSES_S", (0,) * 4)
+def test_a_backup_that_is_listed_late_succeeds(run, monkeypatch, tmp_path, verb, virtual_hosted):
     (source := tmp_path / NAME).write_bytes(FILE)
     words = ["copy", str(source)] if verb == "copy" else verb.split()
-    older = backup_of("old", 2020)
-    with strict(monkeypatch, [older], listings=iter([200] * empty_listings)) as objects:
+    oldest, previous = backup_of("old", 2020), backup_of("old", 2021)
+    with strict(monkeypatch, [oldest, previous], unlisted=(late := [f"a/{NAME}"])) as objects:
+        if virtual_hosted:
+            monkeypatch.setenv("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true")
+            monkeypatch.setenv("AWS_ENDPOINT_URL", f"{os.environ['AWS_ENDPOINT_URL']}/bucket")
         result = run("backup", *words, "s3://bucket/a")
-    assert (result.exit_code, "does not list" in result.stderr) == (code, bool(code))
-    assert (f"a/{older[0]}" in objects) == (bool(code) or "--keep" not in verb)
+        assert (result.exit_code, "does not list it yet" in result.stderr) == (0, True)
+        assert locations.read("s3://bucket/a").data == previous[1]
+        late.clear()
+        assert locations.read("s3://bucket/a").data == FILE
+    assert (f"a/{oldest[0]}" in objects) == ("--keep" not in verb)
 
 
 @pytest.mark.parametrize(
@@ -387,10 +393,10 @@ def test_a_backup_needs_no_listing_that_a_restore_would_not_trust(
 
 @pytest.mark.external
 def test_an_endpoint_without_the_bucket_fails_virtual_hosted_requests(run, s3, monkeypatch):
-    monkeypatch.setattr(locations, "LISTING_PAUSES_S", (0,))
     monkeypatch.setenv("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true")
     result = run("backup", "save", f"s3://{BUCKET}/{BUCKET}/{s3.path}")
     assert (result.exit_code, "must include the bucket" in result.stderr) == (1, True)
+    assert f"stored it as {s3.url}/{NAME}" in result.stderr
 
 
 @pytest.mark.parametrize(

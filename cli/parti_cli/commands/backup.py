@@ -57,9 +57,10 @@ def save(settings: Settings, file: str, keep: int | None) -> None:
 
     FILE may be an s3://, gs:// or az:// URL, which names a directory unless it ends in .backup or
     .gz. In a directory, the file is named parti-TIME.backup. A file whose name ends in .gz is
-    written with gzip. A failed backup replaces and deletes nothing. The command also fails if it
-    may list the directory, and the new file is not listed. With --keep and without a terminal, as
-    in a scheduled job, it dials again until --timeout.
+    written with gzip. A failed backup replaces and deletes nothing. If the directory does not list
+    the new file yet, the command warns, and --keep does not count that file. It fails if a wrong
+    endpoint has put the file into another bucket. With --keep and without a terminal, as in a
+    scheduled job, it dials again until --timeout.
 
     A bucket's credentials come from environment variables; profiles in ~/.aws are not read. Amazon
     always gets the checksum that Object Lock demands. Another S3 service gets it after it has

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 from obstore.exceptions import BaseError, GenericError, PermissionDeniedError
 from obstore.store import ObjectStore, from_url
 
-from parti_common.backups.variables import check_variables, is_amazon
+from parti_common.backups.variables import check_variables, endpoint_names_bucket, is_amazon
 from parti_common.formats.backups import SAVE_S_MAX, is_file_name
 
 if TYPE_CHECKING:
@@ -54,8 +54,9 @@ _FAILURES: Final = {
 class BucketDirectory:
     """Implements `Directory` for the objects below a prefix."""
 
-    def __init__(self, scheme: str, bucket: str, prefix: str) -> None:
+    def __init__(self, scheme: str, bucket: str, prefix: str, *, by_path: bool = False) -> None:
         self._scheme = scheme
+        self._by_path = by_path  # whether to ignore a variable that asks for virtual hosts
         self._bucket_url = f"{scheme}://{bucket}"
         self._prefix = f"{prefix}/" if prefix else ""
         self._stores: dict[tuple[int, bool], ObjectStore] = {}
@@ -70,6 +71,21 @@ class BucketDirectory:
             found = store.list_with_delimiter(self._prefix)["objects"]
         self._sizes = {one["path"].rpartition("/")[2]: one["size"] for one in found}
         return list(self._sizes)
+
+    def misplaced_at(self, name: str) -> str:
+        """Look in the bucket that the prefix begins with.
+
+        If the endpoint of virtual-hosted requests lacks the bucket, the server takes the path's
+        first part for it. Its list of buckets then passes for an empty directory.
+        """
+        bucket, _, prefix = self._prefix.partition("/")
+        if self._scheme != "s3" or not bucket or not endpoint_names_bucket():
+            return ""
+        other = BucketDirectory("s3", bucket, prefix.removesuffix("/"), by_path=True)
+        with suppress(OSError):
+            if name in other.names():
+                return other.address(name)
+        return ""
 
     def size_bytes(self, name: str) -> int:
         return self._sizes[name]
@@ -128,7 +144,7 @@ class BucketDirectory:
             if (timeout_s, checksum) not in self._stores:
                 self._stores[timeout_s, checksum] = from_url(
                     self._bucket_url,
-                    config=_config(self._scheme, checksum=checksum),
+                    config=_config(self._scheme, checksum=checksum, by_path=self._by_path),
                     client_options=options,
                     retry_config={
                         "max_retries": RETRIES_MAX,
@@ -166,13 +182,15 @@ def _beginning(store: ObjectStore, key: str, bytes_max: int) -> bytes:
     return bytes(next(store.get(key).stream(min_chunk_size=bytes_max), b""))[:bytes_max]
 
 
-def _config(scheme: str, *, checksum: bool) -> Any:
+def _config(scheme: str, *, checksum: bool, by_path: bool) -> Any:
     """Return the settings that override the provider's variables."""
     if scheme != "s3":
         return None
     config: dict[str, object] = {"disable_bulk_delete": True}  # which some services lack
     if checksum and "AWS_CHECKSUM_ALGORITHM" not in os.environ:
         config["checksum_algorithm"] = "sha256"
+    if by_path:
+        config["virtual_hosted_style_request"] = False
     return config
 
 

@@ -14,13 +14,16 @@ _FILE_MODE = 0o640
 
 
 class Directory(Protocol):
-    """A directory on a disk, or a prefix in a bucket. All methods but `address` raise OSError."""
+    """A directory on a disk, or a prefix in a bucket. Its operations raise OSError."""
 
     def address(self, name: str) -> str:
         """Return the path or URL of a file."""
 
     def names(self) -> list[str]:
         """Return the names of the files directly inside."""
+
+    def misplaced_at(self, name: str) -> str:
+        """Return the URL at which a wrong endpoint has stored a file, or "" if none is known."""
 
     def size_bytes(self, name: str) -> int:
         """Return the size of a file that `names` has returned, even if it cannot be read."""
@@ -52,6 +55,9 @@ class DiskDirectory:
 
     def names(self) -> list[str]:
         return [path.name for path in self._path.iterdir()]
+
+    def misplaced_at(self, name: str) -> str:  # noqa: ARG002
+        return ""
 
     def size_bytes(self, name: str) -> int:
         return (self._path / name).stat().st_size

@@ -15,7 +15,6 @@ from __future__ import annotations
 import gzip
 import math
 import re
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -32,7 +31,6 @@ from parti_common.formats.backups import Backup, BackupError, Summary
 _SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+]+)://(.*)", re.DOTALL)
 _SCHEMES: Final = ("s3", "gs", "az")
 _FILE_ENDINGS: Final = (".backup", ".gz")
-LISTING_PAUSES_S: Final = (0.0, 1.0, 3.0, 6.0)  # some services list a new object only after a delay
 
 
 class Location(NamedTuple):
@@ -190,38 +188,41 @@ def save(location: Location, summary: Summary, data: bytes | bytearray) -> Locat
 
 
 def check_listed(saved: Location) -> str:
-    """Fail unless a restore from the backup's directory would find it.
+    """Return why a restore from a new backup's directory may not find it, or "".
 
-    A wrong endpoint can accept uploads and list nothing, and an optional restore would then start
-    empty. Return why the directory cannot be listed, or "" if it can or the key may only write.
+    Fail only if the backup has turned up elsewhere, because some services list a new object after
+    a delay. A key that may only write gets no warning.
     """
     directory, name = saved
-    for pause_s in LISTING_PAUSES_S:
-        time.sleep(pause_s)
-        try:
-            if name in directory.names():
-                return ""
-        except PermissionError:
+    try:
+        if name in directory.names():
             return ""
-        except OSError as error:
-            return f"cannot list {directory.address('')}: {error.strerror or error}"
-    raise BackupError(
-        f"{directory.address('')} does not list it, so a restore would not find it: check the"
-        " endpoint. With virtual-hosted requests, the endpoint must include the bucket"
-    )
+    except PermissionError:
+        return ""
+    except OSError as error:
+        return f"cannot list {directory.address('')}: {error.strerror or error}"
+    if address := directory.misplaced_at(name):
+        raise BackupError(
+            f"the server has stored it as {address}, where a restore would not find it. With"
+            " virtual-hosted requests, the endpoint must include the bucket"
+        )
+    return "its directory does not list it yet. Check later with `parti backup show`"
 
 
 def prune(saved: Location, cluster_id: str, keep: int) -> Pruned:
-    """Delete all but `keep` backups of a cluster.
+    """Delete all but `keep` listed backups of a cluster.
 
-    `saved` stays even if other names have a later time.
+    `saved` stays even if other names have a later time. It counts only if it is listed, because a
+    restore would otherwise find no backup at all with `keep=1`.
     """
     directory = saved.directory
-    others = [Location(directory, name) for name in _backups_in(directory) if name != saved.name]
+    names = _backups_in(directory)
+    others = [Location(directory, name) for name in names if name != saved.name]
     seen = {one: _identify(one) for one in others}
     clusters = {one: it.cluster_id for one, it in seen.items() if isinstance(it, Summary)}
     own = [one for one in clusters if clusters[one] == cluster_id]
-    for one in own[::-1][keep - 1 :]:
+    others_kept = keep - 1 if saved.name in names else keep
+    for one in own[::-1][others_kept:]:
         with _failing(f"cannot delete {one}"):
             directory.delete(one.name)
     return Pruned(

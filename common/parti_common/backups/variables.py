@@ -21,6 +21,7 @@ _ENDPOINT: Final = re.compile(
 _PART_OF_URL: Final = re.compile(r"\w+_(REGION|ACCOUNT_NAME|TENANT_ID)")
 _PART_OF_HEADER: Final = re.compile(r"\w+_(TOKEN|KEY_ID|SAS_KEY)")
 _S3_ENDPOINTS: Final = ("AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3")
+_TRUE: Final = ("1", "true", "on", "yes", "y")  # as obstore reads a switch
 
 
 def check_variables(scheme: str) -> None:
@@ -34,6 +35,12 @@ def is_amazon() -> bool:
     """Return whether `s3://` means Amazon's own service."""
     endpoints = [os.environ[name] for name in _S3_ENDPOINTS if name in os.environ]
     return all(".amazonaws.com" in endpoint for endpoint in endpoints)
+
+
+def endpoint_names_bucket() -> bool:
+    """Return whether obstore expects the bucket in the S3 endpoint, and so adds it nowhere."""
+    style = os.environ.get("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "")
+    return style.lower() in _TRUE and any(name in os.environ for name in _S3_ENDPOINTS)
 
 
 def _mistake_in(name: str, value: str) -> str:
