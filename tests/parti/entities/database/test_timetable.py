@@ -157,6 +157,12 @@ async def history(timetable, seed):
             world.scheduler.rescan()
         await asyncio.sleep(plan.choices([0, 0.003, 0.05, 1.5], [60, 20, 15, 5])[0])
     await asyncio.sleep(120)  # without a rescan, which would hide a missed poll
+    if world.faults:
+        # A busy entity may still wait, and only a rescan finds older rows saved during a wait.
+        world.faults = 0
+        await asyncio.sleep(2 * limits.DUE_WAITING_MS / 1000)
+        world.scheduler.rescan()
+        await asyncio.sleep(10)
     await world.common.close()
     return world
 
