@@ -45,6 +45,9 @@ func TestEntitiesGoOnWhenTheirCallerLeaves(t *testing.T) {
 			defer rows.Done()
 			t.Run(name, func(t *testing.T) {
 				background, via, key := fresh(t)
+				if sandbox, ok := via.(*parti.Sandbox); ok {
+					sandbox.DetachCalls()
+				}
 				of(add.Call(background, via, key, 0)).is(t, 0)
 				ctx, cancel := context.WithCancel(background)
 				defer cancel()
@@ -65,6 +68,21 @@ func TestEntitiesGoOnWhenTheirCallerLeaves(t *testing.T) {
 		}()
 	}
 	rows.Wait()
+}
+
+func TestASandboxRollsBackATurnWhoseCallerLeavesByDefault(t *testing.T) {
+	ctx, leave := context.WithCancel(t.Context())
+	kind := parti.NewKind[struct{ Count int }]("Waiter")
+	count := parti.NewTurn(kind, "count", func(turn *parti.Turn[struct{ Count int }], waits bool) (int, error) {
+		if turn.State.Count++; waits {
+			leave()
+			<-turn.Context().Done()
+		}
+		return turn.State.Count, nil
+	})
+	sandbox := parti.NewSandbox(kind)
+	equal(t, errors.Is(of(count.Call(ctx, sandbox, "a", true)).err, context.Canceled), true)
+	of(count.Call(t.Context(), sandbox, "a", false)).is(t, 1)
 }
 
 func TestASandboxCanBeReadAfterTheContextOfTheTestHasEnded(t *testing.T) {

@@ -1,6 +1,6 @@
 package parti
 
-// This file separates a call in a sandbox from its caller, who may stop waiting for it.
+// This file runs the calls in a sandbox, and decides what becomes of one whose caller stops waiting.
 
 import (
 	"context"
@@ -9,18 +9,27 @@ import (
 	"time"
 )
 
-// call runs a method as a cluster does. A cancelled context ends only the wait. The deadline also
-// ends a shared method and drops a turn that has not begun, but a running turn is saved. Only a
-// stream is rolled back when its caller leaves.
+// DetachCalls makes later calls outlast their callers, as in a cluster. A cancelled context then
+// ends only the wait. A deadline also ends a shared method and drops a turn that has not begun, but a
+// running turn is saved. By default, a method gets its caller's context, whose end rolls back a turn.
+func (s *Sandbox) DetachCalls() { s.locked(func() { s.detaches = true }) }
+
+func (s *Sandbox) detachesCalls() (detaches bool) {
+	s.locked(func() { detaches = s.detaches })
+	return detaches
+}
+
 func (s *Sandbox) call(ctx context.Context, c call) (json.RawMessage, error) {
 	method, err := s.methodOf(c)
+	detaches := s.detachesCalls()
+	turn := func(ctx context.Context) (json.RawMessage, error) {
+		return s.turn(ctx, c, func(json.RawMessage) error { return nil })
+	}
 	switch {
 	case err != nil:
 		return nil, err
-	case ctx.Err() != nil && method.mode.writes():
+	case detaches && ctx.Err() != nil:
 		return nil, interrupted(ctx, nil, ExecutedNo)
-	case ctx.Err() != nil: // unlike in a cluster, so that a test can read with t.Context() in t.Cleanup
-		return s.shared(ctx, c)
 	case method.mode == modeStream:
 		chunks := []json.RawMessage{}
 		_, err := s.turn(ctx, c, func(chunk json.RawMessage) error {
@@ -28,10 +37,12 @@ func (s *Sandbox) call(ctx context.Context, c call) (json.RawMessage, error) {
 			return nil
 		})
 		return show(chunks), err
+	case method.mode.writes() && detaches:
+		return detached(ctx, callTimeout, turn)
 	case method.mode.writes():
-		return detached(ctx, callTimeout, func(ctx context.Context) (json.RawMessage, error) {
-			return s.turn(ctx, c, func(json.RawMessage) error { return nil })
-		})
+		return turn(ctx)
+	case !detaches:
+		return s.shared(ctx, c)
 	}
 	return detached(ctx, sandboxTurnTimeout, func(ctx context.Context) (json.RawMessage, error) {
 		result, err := s.shared(ctx, c)
