@@ -45,17 +45,25 @@ async def own(end):
     raise ValueError
 
 
-CODE = {"own": own, "decorated": decorator("own")(own), "library": pool.keep}
+FUNCTIONS = {"own": own, "decorated": decorator("own")(own), "library": pool.keep}
+CODE = [*FUNCTIONS, "method", "held"]
 
 
-class Starter(parti.Entity):
+class Base(parti.Entity):
+    async def _method(self, end):
+        await own(end)
+
+
+class Starter(Base):
     count: int = 0
 
     async def start(self) -> None:
         how, code, _ = self.key.split()
         with span("start"):
             ENDS[self.key] = end = asyncio.Event()
-            TASKS[self.key] = STARTS[how](CODE[code](end))
+            TASKS[self.key] = STARTS[how]({**FUNCTIONS, "held": own}.get(code, self._method)(end))
+        if code == "held":
+            self._task = TASKS[self.key]
 
 
 async def outcome(box, key):
