@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import itertools
 from types import SimpleNamespace
 
 import pytest
@@ -71,18 +72,23 @@ def item(work, sidecar, client):
 
 
 @contextlib.asynccontextmanager
-async def consumer(nats, work, sidecar, client):
+async def consumer(nats, prefixes, work, sidecar, client):
+    prefix = next(prefixes)  # a new consumer reads the whole stream
+
     async def handle(record):
         await work.coroutine(SimpleNamespace(payload=record.data))
 
     async def records(one):
-        await consume(one, "S", "S.one", handle, prefix="app", servers=nats.address)
+        await consume(one, "S", "S.one", handle, prefix=prefix, servers=nats.address)
 
-    await nats.call("STREAM.CREATE", "S", {"name": "S", "subjects": ["S.>"], "storage": "memory"})
-    await nats.publish("S.one", *map(bytes.decode, BACKLOG))
     async with running_item(records, work, sidecar, client) as is_queued:
         yield is_queued
-    await nats.delete("S")
+
+
+async def fill_stream(nats):
+    """Create the backlog. In a story, a pause would make this connection time out."""
+    await nats.call("STREAM.CREATE", "S", {"name": "S", "subjects": ["S.>"], "storage": "memory"})
+    await nats.publish("S.one", *map(bytes.decode, BACKLOG))
 
 
 HOLDERS = {
@@ -127,7 +133,9 @@ def test_no_pause_lets_work_begin_after_the_lease(holder, ahead_ms):
 @pytest.mark.timeout(600)
 def test_no_pause_lets_a_consumer_begin_a_record_after_the_lease(tmp_path):
     with running("nats", tmp_path) as nats:
-        sweep(LeaseStory(functools.partial(consumer, nats)))
+        asyncio.run(fill_stream(nats))
+        prefixes = (f"app{number}" for number in itertools.count())
+        sweep(LeaseStory(functools.partial(consumer, nats, prefixes)))
 
 
 async def lock_story(clocks):
