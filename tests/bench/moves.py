@@ -110,6 +110,11 @@ async def _crash(cluster: DevCluster, victim: str, entry: str) -> tuple[list[flo
     async with parti.Client(cluster.addresses(entry).app) as client:
         probe = Probe(client)
         probe.start()
+        # A member that has just restarted gets its partitions back only after a while.
+        deadline = time.perf_counter() + 30
+        while not any(p.owner == victim_id for p in cluster.partitions(entry)):
+            assert time.perf_counter() < deadline, f"{victim} owns no partition"
+            await asyncio.sleep(0.2)
         await asyncio.sleep(1)
         owned = [p.partition for p in cluster.partitions(entry) if p.owner == victim_id]
         since = time.perf_counter()
