@@ -68,6 +68,8 @@ def test_a_root_server_answers_all_paths_while_its_service_is_switched(
     former = kubectl.json("service", NAME)["spec"]
     url = f"http://{former['clusterIP']}"
     start_client(kubectl, plain_pod("shopper", image, "tests.kube.app.shopper", url))
+    # A node's proxy may still refuse connections after the rollout has finished.
+    harness.wait("the Service", lambda: outcomes(kubectl, "shopper")[UNROUTED] > 20)
     start_client(kubectl, plain_pod("visitor", image, "tests.kube.app.shopper", url, *PATHS))
     before = outcomes(kubectl, "shopper")
     conversion, *start, switch, removal = (pasted.command for pasted in commands(TEXT))
@@ -78,7 +80,7 @@ def test_a_root_server_answers_all_paths_while_its_service_is_switched(
     (folder / "orders.yaml").write_text(yaml.safe_dump(converted))
     for command in start:
         shell(command)
-    assert set(outcomes(kubectl, "shopper")) == {UNROUTED}
+    assert set(outcomes(kubectl, "shopper") - before) == {UNROUTED}
     assert kubectl.exec(f"{NAME}-0", "id", "-u", container="app").strip() == "0"
     forth, back = (line for line in printed.splitlines() if "--patch" in line)
     shell(forth)
