@@ -72,6 +72,9 @@ def test_libraries_call_no_handle_and_their_inputs_are_accepted(project, matcher
         *((f"{how} serve", 7, True) for how in ("on", "once")),
         *((f"serve {how}", 7, True) for how in ("on", "once", "prependOnce", "clear once")),
         *((steps, 0, False) for steps in ("serve", "serve serve", "serve on off", "on serve off")),
+        *((steps, 0, True) for steps in ("log serve", "flush serve", "flush ignore serve")),
+        *((f"ignore serve {how}", 7, True) for how in ("on", "once")),
+        ("once serve off", 0, False),
         *((steps, 0, True) for steps in ("nest serve", "serve nest", "serve signal-exit")),
     ],
 )

@@ -11,6 +11,7 @@ const globals = globalThis as { [INSTALLED]?: true };
 export function exitOnUnhandledSigterm(): void {
   if (process.pid !== 1 || globals[INSTALLED]) return;
   globals[INSTALLED] = true;
+  exitAfterEarlierListeners();
   process.on("newListener", (event) => {
     if (event === "SIGTERM") queueMicrotask(update); // the new listener is not added yet
   });
@@ -18,6 +19,25 @@ export function exitOnUnhandledSigterm(): void {
     if (event === "SIGTERM") update();
   });
   update();
+}
+
+/**
+ * Ends the process when the existing `once` listeners have finished, unless another listener
+ * remains. Programs rely on that exit, so their listeners may not end the process themselves.
+ */
+function exitAfterEarlierListeners(): void {
+  if (!process.rawListeners("SIGTERM").every((raw) => "listener" in raw)) return;
+  const results: unknown[] = [];
+  for (const listener of process.listeners("SIGTERM")) {
+    const wrapper = (...args: unknown[]): void => {
+      process.off("SIGTERM", wrapper);
+      results.push(Reflect.apply(listener, process, args));
+      const isLast = process.listeners("SIGTERM").every((other) => other === exit);
+      if (isLast) void Promise.all(results).then(exit);
+    };
+    // With the property `listener`, the program can still remove its own function.
+    process.off("SIGTERM", listener).on("SIGTERM", Object.assign(wrapper, { listener }));
+  }
 }
 
 function update(): void {

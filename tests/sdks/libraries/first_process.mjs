@@ -13,6 +13,10 @@ const STEPS = {
   serve: () => serve([entity("Cart", { state: {} })], { port: 0 }),
   on: () => process.on("SIGTERM", shutDown),
   once: () => process.once("SIGTERM", shutDown),
+  // These three leave the exit to the SDK.
+  log: () => process.once("SIGTERM", () => console.log("flushed")),
+  flush: () => process.once("SIGTERM", () => sleep(100).then(() => console.log("flushed"))),
+  ignore: () => process.once("SIGTERM", () => undefined),
   prependOnce: () => process.prependOnceListener("SIGTERM", shutDown),
   off: () => process.off("SIGTERM", shutDown),
   clear: () => process.removeAllListeners("SIGTERM"),
