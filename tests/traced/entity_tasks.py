@@ -45,13 +45,22 @@ async def own(end):
     raise ValueError
 
 
-FUNCTIONS = {"own": own, "decorated": decorator("own")(own), "library": pool.keep}
-CODE = [*FUNCTIONS, "method", "held"]
-
-
 class Base(parti.Entity):
     async def _method(self, end):
         await own(end)
+
+    @staticmethod
+    async def _static(end):
+        await own(end)
+
+
+FUNCTIONS = {
+    "own": own,
+    "decorated": decorator("own")(own),
+    "library": pool.keep,
+    "static": Base._static,
+}
+CODE = [*FUNCTIONS, "method", "held"]
 
 
 class Starter(Base):

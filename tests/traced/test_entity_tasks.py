@@ -53,8 +53,8 @@ def test_tasks_behave_as_without_the_tracer(request, tmp_path, name):
     # OpenTelemetry's decorator belongs to its API, which is always an installed package here.
     assert differing(injected, expected) <= {"loop decorated move", "loop decorated fail"}
     # A function that is not the entity's method may serve other entities, as a batcher does.
-    assert installed["create_task own move"] == installed["create_task library move"]
-    assert installed["create_task decorated move"] == installed["create_task library move"]
+    for code in ("own", "decorated", "static"):
+        assert installed[f"create_task {code} move"] == ["ValueError"]
     assert not [
         key for key in differing(installed, expected) if key.split()[1] in {"method", "library"}
     ]
