@@ -85,9 +85,13 @@ class Postgres:
     def run(self, name: str, *arguments: str) -> str:
         """Run one of PostgreSQL's programs and return its output."""
         command = [*_AS_USER, str(self._programs / name), *arguments]
-        return subprocess.check_output(
-            command, stderr=subprocess.PIPE, text=True, timeout=WAIT_S, cwd=self.folder
-        ).strip()
+        try:
+            return subprocess.check_output(
+                command, stderr=subprocess.PIPE, text=True, timeout=WAIT_S, cwd=self.folder
+            ).strip()
+        except subprocess.CalledProcessError as error:
+            error.add_note(error.stderr)
+            raise
 
 
 class Replicated:
