@@ -117,6 +117,20 @@ class Replicated:
         self.standby.start()
 
 
+def make_due(postgres: Postgres | Replicated, schema: str = "public", where: str = "true") -> None:
+    """Make the matching tells and reminders due at once.
+
+    Each row has its own transaction. A single UPDATE could deadlock with a worker's commit, which
+    locks the same rows in another order.
+    """
+    postgres.sql(f"""DO $$ DECLARE due record; BEGIN
+        FOR due IN SELECT kind, key, name FROM {schema}.parti_due WHERE {where} LOOP
+            UPDATE {schema}.parti_due SET at_ms = 1
+            WHERE kind = due.kind AND key = due.key AND name = due.name;
+            COMMIT;
+        END LOOP; END $$""")
+
+
 @contextmanager
 def running_postgres(*settings: str, standby_of: Postgres | None = None) -> Iterator[Postgres]:
     with _server_folder() as folder, claimed_base_port() as port:

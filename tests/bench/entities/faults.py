@@ -19,7 +19,7 @@ from parti_proto import admin_pb2
 from tests.bench.entities.cluster import PARTITIONS, WAIT_S, cluster_on
 from tests.bench.entities.journals import Journal, folded
 from tests.bench.entities.workers import Tally
-from tests.support.postgres import Postgres, Replicated, through_pgbouncer
+from tests.support.postgres import Postgres, Replicated, make_due, through_pgbouncer
 
 logger = logging.getLogger(__name__)
 
@@ -103,8 +103,7 @@ class Faults:
 
 async def until_nothing_is_due(postgres: Postgres | Replicated, schema: str, calls: int) -> None:
     """Wait for all tells and reminders. Those that delete dropped entries are made due at once."""
-    deletions = "position('~delete-entries' IN encode(call, 'escape')) > 0"
-    postgres.sql(f"UPDATE {schema}.parti_due SET at_ms = 1 WHERE {deletions}")
+    make_due(postgres, schema, "position('~delete-entries' IN encode(call, 'escape')) > 0")
     async with asyncio.timeout(WAIT_S + calls / 200):
         while postgres.sql(f"SELECT 1 FROM {schema}.parti_due LIMIT 1"):  # noqa: ASYNC110
             await asyncio.sleep(0.3)

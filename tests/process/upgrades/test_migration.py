@@ -18,7 +18,7 @@ from parti_cli.dev.cluster import DevCluster
 from tests.process.ports import claimed_base_port
 from tests.process.upgrades.roll_steps import WAIT_S, replace, until
 from tests.released.programs import RELEASE_0_5, TODAY, released
-from tests.support.postgres import running_postgres
+from tests.support.postgres import make_due, running_postgres
 
 pytestmark = [
     pytest.mark.process,
@@ -99,7 +99,7 @@ async def test_all_values_equal_the_model_after_three_versions(tmp_path):
                 await roll(2)
                 async with caller(TODAY, 3, KEYS[3]):
                     await roll(3)
-        database.sql("UPDATE parti_due SET at_ms = 1")
+        make_due(database)
         await until(lambda: not database.sql("SELECT name FROM parti_due").strip())
         async with parti.Client(cluster.addresses("m1").app) as client:
             for key, count in booked.items():
