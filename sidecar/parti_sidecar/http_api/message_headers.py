@@ -60,7 +60,9 @@ def _serialized(forwarded: tuple[tuple[str, str], ...]) -> bytes:
             headers.values[_text(unquote_to_bytes(name[len(_OWN) :]))] = _text(
                 unquote_to_bytes(raw)
             )
-        elif name not in headers.values:  # the sender's own header wins, in either order
+        # The sender's own header wins, in either order. But an SDK only passes on the baggage that
+        # a method got, and an instrumented HTTP library then adds what the method has made of it.
+        elif name not in headers.values or name == "baggage":
             headers.values[name] = _text(raw)
     # HTTP libraries add these headers implicitly, so drop them instead of failing the request.
     for name in _DISPENSABLE:

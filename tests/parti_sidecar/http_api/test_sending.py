@@ -44,12 +44,18 @@ async def test_headers_are_forwarded_and_the_response_names_the_partition() -> N
         assert (await posted).headers["parti-partition"] == request.headers["parti-partition"]
 
 
-@pytest.mark.parametrize("name", ["traceparent", "tracestate", "baggage", "content-type", "ce-id"])
+@pytest.mark.parametrize("name", ["traceparent", "tracestate", "content-type", "ce-id"])
 def test_the_senders_own_header_wins_over_a_plain_one(name) -> None:
     own, plain = {f"parti-h-{name}": "own"}, {name: "plain"}
     cases = [(own, "own"), (plain, "plain"), (own | plain, "own"), (plain | own, "own")]
     for given, expected in cases:
         assert decode_headers(from_http(given)) == {name: expected}, given
+
+
+def test_baggage_that_an_instrumented_library_adds_last_is_kept() -> None:
+    inherited, current = {"parti-h-baggage": "tenant=a"}, {"baggage": "tenant=a,order=7"}
+    assert decode_headers(from_http(inherited | current)) == current
+    assert decode_headers(from_http(current | inherited)) == {"baggage": "tenant=a"}
 
 
 def test_the_state_of_a_replaced_trace_is_dropped() -> None:
