@@ -75,6 +75,8 @@ def test_libraries_call_no_handle_and_their_inputs_are_accepted(project, matcher
         *((steps, 0, True) for steps in ("log serve", "flush serve", "flush ignore serve")),
         *((f"ignore serve {how}", 7, True) for how in ("on", "once")),
         ("once serve off", 0, False),
+        ("fail serve", 0, True),
+        ("hang serve", 0, False),
         *((steps, 0, True) for steps in ("nest serve", "serve nest", "serve signal-exit")),
     ],
 )
@@ -82,7 +84,7 @@ def test_the_first_process_of_a_container_finishes_its_shutdown(project, steps, 
     first = ["unshare", "--map-root-user", "--pid", "--kill-child"]
     if (refusal := run(project, *first, "true"))[0]:
         cannot(f"no PID namespace: {refusal[1]}", demanded_by="PARTI_PROGRAMS_REQUIRED")
-    ended = run(project, *first, "node", "first_process.mjs", *steps.split())
+    ended = run(project, *first, "node", "--no-warnings", "first_process.mjs", *steps.split())
     assert ended == (code, "pid 1\n" + "flushed\n" * flushes)
 
 

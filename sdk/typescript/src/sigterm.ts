@@ -1,6 +1,8 @@
 /** Lets SIGTERM end the first process of a container, which ignores it unless it has a listener. */
 
 const INSTALLED = Symbol.for("parti.sigterm");
+/** Less than the 10 s after which Docker sends SIGKILL. */
+const LISTENERS_MS_MAX = 5000;
 const globals = globalThis as { [INSTALLED]?: true };
 
 /**
@@ -22,18 +24,19 @@ export function exitOnUnhandledSigterm(): void {
 }
 
 /**
- * Ends the process when the existing `once` listeners have finished, unless another listener
- * remains. Programs rely on that exit, so their listeners may not end the process themselves.
+ * Ends the process when the existing `once` listeners have ended or run out of time, unless another
+ * listener remains. Programs rely on that exit, so theirs may not end the process themselves.
  */
 function exitAfterEarlierListeners(): void {
   if (!process.rawListeners("SIGTERM").every((raw) => "listener" in raw)) return;
-  const results: unknown[] = [];
+  const results: Promise<unknown>[] = [];
   for (const listener of process.listeners("SIGTERM")) {
     const wrapper = (...args: unknown[]): void => {
       process.off("SIGTERM", wrapper);
-      results.push(Reflect.apply(listener, process, args));
-      const isLast = process.listeners("SIGTERM").every((other) => other === exit);
-      if (isLast) void Promise.all(results).then(exit);
+      results.push(Promise.resolve(Reflect.apply(listener, process, args)).catch(console.error));
+      if (process.listeners("SIGTERM").some((other) => other !== exit)) return;
+      void Promise.all(results).then(exit);
+      setTimeout(exit, LISTENERS_MS_MAX).unref();
     };
     // With the property `listener`, the program can still remove its own function.
     process.off("SIGTERM", listener).on("SIGTERM", Object.assign(wrapper, { listener }));

@@ -1,5 +1,6 @@
 // Serves entities, takes the steps in its arguments, and sends SIGTERM to itself.
 
+import { mock } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { entity, serve } from "parti";
 
@@ -13,10 +14,22 @@ const STEPS = {
   serve: () => serve([entity("Cart", { state: {} })], { port: 0 }),
   on: () => process.on("SIGTERM", shutDown),
   once: () => process.once("SIGTERM", shutDown),
-  // These three leave the exit to the SDK.
+  // These five leave the exit to the SDK.
   log: () => process.once("SIGTERM", () => console.log("flushed")),
   flush: () => process.once("SIGTERM", () => sleep(100).then(() => console.log("flushed"))),
   ignore: () => process.once("SIGTERM", () => undefined),
+  fail() {
+    process.on("unhandledRejection", () => undefined); // as Sentry does
+    process.once("SIGTERM", () => Promise.reject("flushed"));
+  },
+  // It never finishes, like `close` of a server with an open stream, and skips 10 s.
+  hang() {
+    process.once("SIGTERM", () => {
+      mock.timers.enable({ apis: ["setTimeout"] });
+      setImmediate(() => mock.timers.tick(10_000));
+      return new Promise(() => undefined);
+    });
+  },
   prependOnce: () => process.prependOnceListener("SIGTERM", shutDown),
   off: () => process.off("SIGTERM", shutDown),
   clear: () => process.removeAllListeners("SIGTERM"),
