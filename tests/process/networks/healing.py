@@ -13,6 +13,7 @@ from itertools import permutations
 import parti
 from parti_proto import admin_pb2
 from parti_shard.keys import partition_of
+from tests.process.history import Outcome
 from tests.process.networks.clusters import START_S
 from tests.process.networks.traffic import (
     LARGE_BYTES,
@@ -205,15 +206,16 @@ async def relay_killed(network, clusters):
 
 
 async def restart(cluster, host):
-    """Restart a sidecar gracefully, and return the failures of the calls that enter elsewhere."""
+    """Restart a sidecar gracefully, and check that no call fails that enters elsewhere."""
     others = [each for each in cluster.hosts if each != host]
-    cluster.asked = others[0]
+    cluster.asked, earlier = others[0], len(cluster.sent)
     async with calling(cluster, others, timeout_s=PATIENT_S) as rounds:
         await cluster.stop_sidecar(host)
         cluster.restart_sidecar(host)
         await cluster.until_spread()
         await cluster.until_served()
-    return rounds.failures()
+    failed = [each for each in cluster.sent[earlier:] if each.outcome is not Outcome.ACKNOWLEDGED]
+    assert not rounds.failures(), (cluster.name, host, rounds.failures(), failed)
 
 
 async def restarts(network, clusters):
@@ -223,7 +225,7 @@ async def restarts(network, clusters):
     async def check(cluster):
         await cluster.until_served()
         for host in cluster.hosts:
-            assert not await restart(cluster, host), (cluster.name, host)
+            await restart(cluster, host)
             say(f"{cluster.name}: after {host}, the detours are {await cluster.detours()}")
 
     await both(clusters, check)
@@ -304,7 +306,7 @@ async def roll_forward(network, clusters):
         await both(clusters, lambda cluster: cluster.until_served())
         for cluster in clusters:
             cluster.programs[host] = TODAY
-        assert not any(await both(clusters, lambda cluster, host=host: restart(cluster, host)))
+        await both(clusters, lambda cluster, host=host: restart(cluster, host))
         counts.append(await failures_under_a_cut())
     say(f"failed calls under a cut, in its last 3 s and in all, after each step: {counts}")
     lasting = [of_clusters for of_clusters, _ in counts]
