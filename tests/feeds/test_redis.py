@@ -237,9 +237,10 @@ async def redis_cluster(folder, port):
 
 
 async def until_nodes_agree(nodes):
-    """Wait until all nodes have the same view of roles, epochs and slots.
+    """Wait until all nodes have the same view of roles, epochs, links and slots.
 
     Primaries deny their vote to a replica with an older view, and it then waits a minute.
+    A vote is lost if the primary has heard of the replica but has no link to it yet.
     """
 
     async def view_of(node):
@@ -247,7 +248,7 @@ async def until_nodes_agree(nodes):
         rows = sorted(line.split() for line in lines)
         info = (await command(node, "CLUSTER", "INFO")).split()
         epoch = [line for line in info if line.startswith(b"cluster_current_epoch")]
-        return epoch, [(row[0], row[3], row[6], row[8:]) for row in rows]
+        return epoch, [(row[0], row[3], row[6:]) for row in rows]
 
     async def views_are_equal():
         first, *others = [await view_of(node) for node in nodes]
