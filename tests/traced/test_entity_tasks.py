@@ -1,4 +1,4 @@
-"""An entity's tasks end and are logged as without a tracer, except for those it may share."""
+"""An entity's tasks end and are logged as without a tracer, but an installed one lets them run."""
 
 from __future__ import annotations
 
@@ -51,11 +51,10 @@ def test_tasks_behave_as_without_the_tracer(request, tmp_path, name):
         )
         assert "start" in {span.name for span in collector.spans}
     # OpenTelemetry's decorator belongs to its API, which is always an installed package here.
-    assert differing(injected, expected) <= {"loop decorated move", "loop decorated fail"}
-    # A function that is not the entity's method may serve other entities, as a batcher does.
-    for code in ("own", "decorated", "static"):
-        assert installed[f"create_task {code} move"] == ["ValueError"]
-    assert not [
-        key for key in differing(installed, expected) if key.split()[1] in {"method", "library"}
-    ]
+    assert differing(injected, expected) <= {"loop decorated move"}
+    # Such a task may serve other entities, as a batcher does, or finish work that a turn has left.
+    for code in ("own", "decorated", "static", "method"):
+        assert installed[f"create_task {code} move"][0] == "ValueError"
+    assert all(key.endswith("move") for key in differing(installed, expected))
+    assert installed["create_task library move"] == ["ValueError"]
     assert installed["create_task held move"] == ["CancelledError"]
