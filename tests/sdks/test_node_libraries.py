@@ -88,9 +88,20 @@ def test_the_first_process_of_a_container_finishes_its_shutdown(project, steps, 
     assert ended == (code, "pid 1\n" + "flushed\n" * flushes)
 
 
-@pytest.mark.parametrize("others", ["", "sentry-first", "sentry-last", "reporter"])
+REPORTERS = ["sentry-first", "sentry-last", "reporter"]
+
+
+@pytest.mark.parametrize("others", [*REPORTERS, "listener"])
+def test_beside_another_listener_the_process_survives_an_error_and_warns_once(project, others):
+    code, printed = run(project, "node", "crash.mjs", "timer", "outside", "twice", others)
+    assert (code, printed.count("allowExitOnUncaught")) == (0, 1)
+    assert "Error: careless" in printed.partition("allowExitOnUncaught")[2]
+    assert "still running" in printed
+
+
+@pytest.mark.parametrize("others", ["", "allow-exit", *(f"{one} allow-exit" for one in REPORTERS)])
 def test_an_error_after_a_contained_one_ends_the_process(project, others):
-    code, printed = run(project, "node", "crash.mjs", "timer", "both", others)
+    code, printed = run(project, "node", "crash.mjs", "timer", "both", *others.split())
     before, _, after = printed.partition("answer: Error: careless\n")
     assert "Cart.careless failed" in before
     assert (code, "Error: careless" in after, "still running" in after) == (1, True, False)
@@ -115,7 +126,7 @@ def test_an_error_outside_a_method_has_the_same_effect_without_parti(project, er
         code, printed = run(project, "node", "crash.mjs", error, "outside", others, *more)
         return code, re.sub(r" +at .*\n", "", printed)
 
-    assert effect() == effect("no-parti")
+    assert effect("allow-exit") == effect("no-parti")
 
 
 @pytest.mark.parametrize(

@@ -32,7 +32,8 @@ if (others.includes("forwarder")) {
 }
 if (others.includes("capture")) process.setUncaughtExceptionCaptureCallback(() => undefined);
 const Cart = entity("Cart", { state: {}, turns: { careless } });
-const server = others.includes("no-parti") || (await serve([Cart], { port: 0 }));
+const options = { port: 0, ...(others.includes("allow-exit") && { allowExitOnUncaught: true }) };
+const server = others.includes("no-parti") || (await serve([Cart], options));
 if (others.includes("sentry-last")) await startSentry();
 
 if (place !== "outside") {
@@ -44,4 +45,5 @@ if (place !== "outside") {
 }
 if (others.includes("capture")) process.setUncaughtExceptionCaptureCallback(null);
 if (place !== "method") raise();
+if (others.includes("twice")) raise();
 setTimeout(() => (console.log("still running"), process.exit(0)), place === "method" ? 500 : 3000);
