@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import re
 import subprocess
 import sys
@@ -19,8 +18,6 @@ _FROM_APPLICATIONS: Final = ("Manifest", "KindEntry", "Line", "Reminder", "Tell"
 
 
 def facts() -> Iterator[str]:
-    if importlib.util.find_spec("parti_host") is None:
-        return  # the release predates the host and the OpenAPI description
     yield from _http_api()
     yield from _protocol()
     usage = subprocess.check_output([sys.executable, "-m", "parti_host.main", "--help"], text=True)

@@ -14,7 +14,7 @@ _ANNOTATION: Final = re.compile(r"\bparti\.dev/[a-z][a-z-]+")
 
 
 def facts(tree: Path) -> Iterator[str]:
-    """Yield the facts of a tree. Until 0.6, all pages but the internals were in one folder."""
+    """Yield the facts of a tree."""
     pages = [page for page in (tree / "docs").rglob("*.md") if page.parent.name != "internals"]
     manual = "".join(page.read_text() for page in pages)
     yield from _settings(_generated(manual, "settings"))

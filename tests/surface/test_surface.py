@@ -1,8 +1,8 @@
-"""Everything in the public surface of a released version still exists.
+"""Everything in the public surface of the last release still exists, or has an upgrade step.
 
 A failure here means that a user's program, script or file would stop working. Restore what the line
-describes, and mark it as deprecated. Add a line to `EXCUSED` only if it described a wrong result,
-or still holds in a form that the lines cannot express.
+describes. If users gain from the break, give its step in the changelog and add the line to
+`removed.tsv`.
 """
 
 from __future__ import annotations
@@ -13,20 +13,12 @@ from typing import Final
 
 import pytest
 
-from tests.released.programs import RELEASES, ROOT
+from tests.released.programs import ROOT
 from tests.surface.__main__ import surface
-from tests.surface.released import added, recorded
+from tests.surface.released import RECORD, printed
+from tests.surface.removals import removed, unannounced
 from tools.images import DEFAULT_REGISTRY
 
-EXCUSED: Final = {
-    "setting initial_level is `3` if absent": "it is the newest level, as before",
-    "setting initial_level is `4` if absent": "it is the newest level, as before",
-    "setting gateway_save_ms is `500` if absent": "up to 0.6, a move really left 1,250 ms",
-    "command parti dev logs --part is 'sidecar' if absent": "still so where one member is named",
-    "command parti prepare-to-stop --wait takes text": "its number takes the same units",
-    "python parti.shared() gives F": "its first overload still does",
-    "python parti.entities.shared() gives F": "its first overload still does",
-}
 # A fork has its own images, so `make owner` changes these defaults but not the records.
 _RECORDED_REGISTRY: Final = re.compile(r"ghcr\.io/[\w-]+")
 _LIMIT: Final = re.compile(r"(.+ at (?:least|most)) (\S+)")
@@ -60,25 +52,40 @@ def _needs_less(line: str, needs: Mapping[str, str]) -> bool:
     return set(needs[found[1]].split(", ")) - {"nothing"} <= set(found[2].split(", "))
 
 
-@pytest.fixture(scope="module")
-def today() -> list[str]:
-    return surface(ROOT)
-
-
-@pytest.mark.parametrize("version", RELEASES)
-def test_every_released_line_still_holds(version: str, today: list[str]) -> None:
-    released = [_RECORDED_REGISTRY.sub(DEFAULT_REGISTRY, line) for line in recorded(version)]
+def test_every_released_line_still_holds() -> None:
+    recorded = _RECORDED_REGISTRY.sub(DEFAULT_REGISTRY, RECORD.read_text(encoding="utf-8"))
+    released = recorded.splitlines()
     assert released
-    gone = vanished(released, today)
-    assert [line for line in gone if line not in EXCUSED] == []
-    assert [line for line in EXCUSED if line in released and line not in gone] == []
+    gone = vanished(released, surface(ROOT))
+    assert unannounced(gone, removed()) == []
+    assert [line for line in removed() if line not in gone and not line.startswith("go ")] == []
 
 
 @pytest.mark.external
-@pytest.mark.parametrize("version", RELEASES)
-def test_the_kept_lines_are_those_of_the_release(version: str) -> None:
+def test_the_kept_lines_are_those_of_the_release() -> None:
     """The recorded lines cannot be edited by hand unnoticed."""
-    assert added(version) == recorded(version), "python -m tests.surface.released"
+    assert printed() == RECORD.read_text(encoding="utf-8"), "python -m tests.surface.released"
+
+
+_STEPS: Final = "\n\n### Before you upgrade\n\n"
+
+
+@pytest.mark.parametrize(
+    ("changelog", "is_listed", "is_accepted"),
+    [
+        (f"## 2.0{_STEPS}Delete `port: 1`.", True, True),
+        (f"## 2.0{_STEPS}Delete `port: 1`.", False, False),
+        (f"## 2.0{_STEPS}Delete the port.", True, False),
+        (f"## 2.0{_STEPS}Delete `admin_port`.", True, False),
+        (f"## 2.0\n\n`port` is gone.{_STEPS}Nothing.", True, False),
+        (f"## 2.0{_STEPS}Nothing.\n\n### Fixed\n\n`port`", True, False),
+        (f"## 2.0\n\n## 1.0{_STEPS}Delete `port`.", True, False),
+    ],
+)
+def test_a_removal_needs_a_step_in_the_newest_section(changelog, is_listed, is_accepted):
+    line = "setting port is 1 if absent"
+    names = {line: "port"} if is_listed else {}
+    assert unannounced([line], names, changelog) == ([] if is_accepted else [line])
 
 
 @pytest.mark.parametrize(
