@@ -200,8 +200,6 @@ def _file(path: Path) -> bytes:
         raise CredentialsError(f"{path}: {error.strerror}") from error
     if not data.strip() or len(data) > _FILE_BYTES_MAX:
         raise CredentialsError(f"{path}: {'too large' if data.strip() else 'empty'}")
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        raise CredentialsError(f"{path}: is in UTF-16; save it in UTF-8")
     return data.replace(codecs.BOM_UTF8, b"")  # OpenSSL skips a BOM, but gRPC does not
 
 

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import codecs
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Final
@@ -52,8 +51,6 @@ def fault_of(files: Mapping[str, bytes], now: datetime) -> str:
 def _check_text(name: str, content: bytes) -> None:
     if not content.strip():
         raise _FaultError(f"its key {name} is missing or empty")
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        raise _FaultError(f"{name} is in UTF-16; save it in UTF-8")
 
 
 def _certificates(files: Mapping[str, bytes], name: str) -> list[x509.Certificate]:

@@ -47,7 +47,7 @@ def test_an_expired_certificate_is_loaded(tmp_path: Path) -> None:
         ("tls.crt", b"", "empty"),
         ("tls.key", None, "No such file"),
         ("ca.crt", b"hello", "no certificates in PEM"),
-        ("tls.key", "-----BEGIN".encode("utf-16"), "UTF-16"),
+        ("tls.key", "-----BEGIN".encode("utf-16"), "PEM"),
         ("tls.key", "of another", "do not match"),
         ("ca.crt", "of another", "does not verify"),
     ],

@@ -42,7 +42,7 @@ USABLE = {
 FAULTS = {
     "ca.crt is missing": {"ca.crt": b""},
     "tls.key is missing": {"tls.key": b"\n"},
-    "tls.crt is in UTF-16": {"tls.crt": LEAF.decode().encode("utf-16")},
+    "no certificates in PEM": {"tls.crt": LEAF.decode().encode("utf-16")},
     "tls.crt holds no certificates": {"tls.crt": LEAF[:200]},
     "ca.crt holds no certificates": {"ca.crt": GOOD["tls.key"]},
     "no private key": {"tls.key": LEAF},
