@@ -1,6 +1,6 @@
-"""Compare the sidecar's ports: `python -m tests.bench.entries ways`, `members` or `packets`.
+"""Compare the sidecar's ports: `python -m tests.bench.entries ways` or `packets`.
 
-`ways` compares the entry APIs, `members` the transports between members, and `packets` times a
+`ways` compares the entry APIs, and `packets` times a
 server that writes its head and body separately. The sender's member only routes, so every owner is
 on another one. One failed message fails the run.
 """
@@ -20,7 +20,6 @@ from tempfile import TemporaryDirectory
 
 from parti_cli.dev.cluster import DevCluster, Part
 from parti_cli.dev.state import Addresses
-from tests.bench.message_path import through_sdk
 from tests.bench.report import Report, warnings
 from tests.bench.rounds import Plan, Run, alternate
 from tests.bench.sides import Side
@@ -81,7 +80,6 @@ def measure_ways(plan: Plan, report: Report, *, tls: bool) -> None:
     """Compare each entry API with a gRPC echo server in Go."""
     with ExitStack() as stack:
         usual = Side.start(stack, entry_cluster(tls=tls))
-        grpcio = Side.start(stack, entry_cluster("--app-server", "grpcio", tls=tls))
         plain = Side.start(stack, entry_cluster(http_worker=True, tls=tls))
         echo = Side.start(stack, go_echo(str(program("http-load"))))
         ways = {
@@ -89,7 +87,6 @@ def measure_ways(plan: Plan, report: Report, *, tls: bool) -> None:
                 ("POST /v1/send", usual, "http"),
                 ("POST /v1/send, Go HTTP worker", plain, "http"),
                 ("unary Router.Send", usual, "deadline"),
-                ("unary Router.Send with --app-server grpcio", grpcio, "deadline"),
                 ("Router.SendStream, one message per frame", usual, "stream"),
             ],
             512: [("POST /v1/send", usual, "http"), ("POST /v1/send-many", usual, "many")],
@@ -100,22 +97,6 @@ def measure_ways(plan: Plan, report: Report, *, tls: bool) -> None:
                 for name, side, mode in (*rows, ("Go echo", echo, "deadline"))
             )
             alternate(plan, report, count, ours, [peer])
-
-
-def measure_members(plan: Plan, report: Report, *, tls: bool) -> None:
-    """Compare the SDK's rates over gRPC streams between members with those over frame streams."""
-
-    def run(addresses: Addresses, count: int):
-        return through_sdk(addresses.app, count, plan.seconds)
-
-    with ExitStack() as stack:
-        sides = {
-            name: Side.start(stack, entry_cluster("--peer-server", server, tls=tls))
-            for name, server in (("gRPC streams", "builtin"), ("frame streams", "grpcio"))
-        }
-        for count in plan.in_flight:
-            new, old = (Run(name, side.runner(run, count), name) for name, side in sides.items())
-            alternate(plan, report, count, [new], [old], by_rate=True)
 
 
 def two_packets_ms() -> float:
@@ -133,7 +114,7 @@ def two_packets_ms() -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("part", choices=("ways", "members", "packets"))
+    parser.add_argument("part", choices=("ways", "packets"))
     parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--seconds", type=float, default=1.0)
     parser.add_argument("--tls", action="store_true", help="between the members")
@@ -141,8 +122,7 @@ def main() -> None:
     if given.part == "packets":
         print(f"Head and body in two packets: {two_packets_ms():.1f} ms")
         return
-    measure = measure_ways if given.part == "ways" else measure_members
-    measure(Plan(given.rounds, given.seconds), report, tls=given.tls)
+    measure_ways(Plan(given.rounds, given.seconds), report, tls=given.tls)
     print("\n".join([*report.comparisons(), *notes]))
 
 

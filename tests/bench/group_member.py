@@ -21,8 +21,7 @@ from typing import Any
 import uvloop
 
 from parti_common.clocks import lease_clock_ms
-from parti_common.net.addresses import split_address
-from parti_common.net.grpc_transport import bind, make_server
+from parti_common.net.grpc_transport import bind
 from parti_proto import peer_pb2
 from parti_raft.codec import decode_message, encode_message
 from parti_raft.confchange import ConfChange
@@ -32,16 +31,20 @@ from parti_raft.types import ConfState, HardState, LogIndex, MemberId, Message, 
 from parti_shard.errors import Failure
 from parti_shard.member.effects import Effects
 from parti_sidecar.driver.engine import Engine
+from parti_sidecar.peer_api.dialling import STREAM_LIMITS
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.inbound_streams import Members
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
 from parti_sidecar.peer_api.locator import PeerLocator
 from parti_sidecar.peer_api.outbound_links import PeerLinks
+from parti_sidecar.peer_api.relay import Relay
 from parti_sidecar.peer_api.service import PeerService
+from parti_sidecar.peer_api.stream_calls import add_peer_streams
 from parti_sidecar.process.supervisor import settle_memory
 from parti_sidecar.rpc.guard import RpcGuard
+from parti_sidecar.rpc.http2_server import Http2Server
 from parti_sidecar.rpc.meter import RpcMeter
-from parti_sidecar.rpc.socket_listener import StreamListener
+from parti_sidecar.rpc.socket_listener import OpenStreams
 from parti_sidecar.running.peers import PeerHandshake
 from parti_sidecar.storage.base import WriteBatch
 from parti_sidecar.storage.sqlite import SqliteStorage
@@ -231,10 +234,9 @@ async def serve(me: MemberId, data_dir: Path) -> None:
     """Listen, print the address, and execute the commands from stdin."""
     sidecar = GroupSidecar(me)
     meter = RpcMeter()
-    server = make_server()
-    streams = StreamListener(Members(sidecar, meter), meter, 64)  # type: ignore[arg-type]
-    _, port = split_address(await streams.start("127.0.0.1:0"))
-    service = PeerService(sidecar, meter, LeaderCalls(sidecar), port)  # type: ignore[arg-type]
+    server, streams = Http2Server(STREAM_LIMITS, meter.limits_reached, 64), OpenStreams(64)
+    add_peer_streams(server, Members(sidecar, meter), Relay(sidecar, 0), streams)  # type: ignore[arg-type]
+    service = PeerService(sidecar, meter, LeaderCalls(sidecar))  # type: ignore[arg-type]
     descriptor = peer_pb2.DESCRIPTOR.services_by_name["Peer"]
     server.add_generic_rpc_handlers((RpcGuard(meter).service(descriptor, service),))
     address = bind(server, "127.0.0.1:0")
@@ -255,8 +257,8 @@ async def serve(me: MemberId, data_dir: Path) -> None:
             print(json.dumps(asdict(load)), flush=True)
     if engine is not None:
         engine.stop()
-    await streams.stop()
-    await server.stop(None)
+    await streams.end_all()
+    await server.stop(0)
 
 
 async def lead(sidecar: GroupSidecar, engine: Engine) -> None:

@@ -1,4 +1,4 @@
-"""A stream between members, byte by byte, for tests of the other side.
+"""A frame stream, byte by byte, for tests of the other side.
 
 It is written apart from the code that it tests: the layout of frames stands here a second time.
 """
@@ -10,7 +10,7 @@ import socket
 import struct
 from typing import Self
 
-from parti_proto import errors_pb2, peer_pb2
+from parti_proto import errors_pb2
 from parti_shard.errors import Failure
 from parti_sidecar.rpc.status import failure_from
 
@@ -21,12 +21,6 @@ LIMIT_S = 5.0
 def frame(kind: int, body: bytes = b"") -> bytes:
     """Encode one frame."""
     return len(body).to_bytes(4, "big") + bytes([kind]) + body
-
-
-def hello(handshake: peer_pb2.Handshake | None, kind: peer_pb2.StreamKind) -> bytes:
-    """Encode a member's HELLO frame."""
-    said = peer_pb2.StreamHello(handshake=handshake, kind=kind)
-    return frame(HELLO, said.SerializeToString())
 
 
 class RawStream:

@@ -1,7 +1,4 @@
-"""`parti.v1.PeerStreams`: the incoming streams and tunnels of members, as gRPC calls.
-
-The calls share the handshake checks, the handlers, the metrics and the limit of the frame streams.
-"""
+"""`parti.v1.PeerStreams`: the incoming streams and tunnels of members, as gRPC calls."""
 
 from __future__ import annotations
 
@@ -22,10 +19,11 @@ from parti_sidecar.peer_api.dialling import HELLO_KEY, STREAM_LIMITS, STREAM_PAT
 from parti_sidecar.peer_api.inbound_streams import RPC_OF_KIND, Members
 from parti_sidecar.peer_api.relay import Relay
 from parti_sidecar.rpc.dialled_call import GREETING_KEY
+from parti_sidecar.rpc.grpc_streams import decoded
 from parti_sidecar.rpc.http2_server import AcceptedConnection, Http2Server
 from parti_sidecar.rpc.message_stream import MessageStream
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS
-from parti_sidecar.rpc.socket_listener import InboundStream, StreamListener
+from parti_sidecar.rpc.socket_listener import InboundStream, OpenStreams
 from parti_sidecar.rpc.status import INTERNAL_TEXT, status_of
 
 log = logging.getLogger(__name__)
@@ -34,11 +32,11 @@ _BUG = Failure(Reason.INTERNAL, Executed.UNKNOWN, INTERNAL_TEXT)
 
 
 def add_peer_streams(
-    server: Http2Server, members: Members, relay: Relay, listener: StreamListener
+    server: Http2Server, members: Members, relay: Relay, streams: OpenStreams
 ) -> None:
-    """Serve the streams on the server. `listener` limits their number and ends them at a stop."""
+    """Serve the streams on the server. `streams` limits their number and ends them at a stop."""
     for kind, path in STREAM_PATHS.items():
-        server.add_stream(path, partial(_MemberCall, members, relay, listener, kind))
+        server.add_stream(path, partial(_MemberCall, members, relay, streams, kind))
 
 
 class _MemberCall(MessageStream):
@@ -48,7 +46,7 @@ class _MemberCall(MessageStream):
         self,
         members: Members,
         relay: Relay,
-        listener: StreamListener,
+        streams: OpenStreams,
         kind: peer_pb2.StreamKind,
         carrier: AcceptedConnection,
         stream: Stream,
@@ -57,7 +55,7 @@ class _MemberCall(MessageStream):
         super().__init__(carrier, stream, request.encoding)
         self._members = members
         self._relay = relay
-        self._listener = listener
+        self._streams = streams
         self._kind = kind
         self._request = request
         self._accepted_on = carrier
@@ -80,11 +78,13 @@ class _MemberCall(MessageStream):
 
     def _accept(self) -> None:
         """Check the handshake and send the head of the response. Raises if the call is refused."""
-        self._listener.add(self)
-        hello = self._members.parse_hello(statuses.binary_value(self._request.metadata, HELLO_KEY))
-        hello.hello.kind = self._kind
+        self._streams.add(self)
+        hello = decoded(
+            peer_pb2.StreamHello, statuses.binary_value(self._request.metadata, HELLO_KEY)
+        )
+        hello.kind = self._kind
         is_tunnel = self._kind == peer_pb2.STREAM_KIND_TUNNEL
-        inbound = self._relay.accept(hello.hello, self) if is_tunnel else hello.accept(self)
+        inbound = (self._relay if is_tunnel else self._members).accept(hello, self)
         self._inbound = inbound
         carrier, greeting = self._accepted_on, inbound.greeting()
         carrier.lasting_streams += 1

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator
+import logging
 from contextlib import asynccontextmanager
 
+import grpc
 import pytest
 
-from parti_common.net.listening_sockets import stop_listening
+from parti_common.net.grpc_transport import bind, make_server
 from parti_proto import peer_pb2
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_shard.ids import MemberId
-from parti_sidecar.peer_api import dialling, locator
+from parti_sidecar.peer_api import dialling
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.link import LinkStats
 from parti_sidecar.peer_api.raft_link import FramesLink
-from tests.parti_sidecar.raw_streams import ACCEPTED, DATA, RawStream, frame
+from parti_sidecar.rpc.dialled_call import GREETING_KEY
 from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, StubSidecar
 from tests.support.waiting import until
 
@@ -24,50 +24,47 @@ ONE, TWO = MemberId(1), MemberId(2)
 
 
 @asynccontextmanager
-async def _link(
-    monkeypatch: pytest.MonkeyPatch, told: list[Failure], *says: bytes, level: int = 0
-) -> AsyncIterator[tuple[FramesLink, StubSidecar]]:
-    """Yield a link to a fake member that answers HELLO with these bytes."""
+async def _link(greeting=b"", answer=None, level=1, **reply):
+    """Yield a link of a cluster at `level` to a fake member, and the streams that it opened."""
+    opened = []
 
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        stream = RawStream.over(reader, writer)
-        await stream.read()
-        await stream.send(*says)
-        told.append(await stream.ends_with())
-        writer.close()
+    async def stream_port(_request, _context):
+        return peer_pb2.StreamPortReply(**{"grpc_streams": True, **reply}).SerializeToString()
 
-    server = await asyncio.start_server(serve, "127.0.0.1", 0)
-    port = server.sockets[0].getsockname()[1]
+    async def raft(requests, context):
+        opened.append(context)
+        await context.send_initial_metadata([(GREETING_KEY, greeting)])
+        async for _ in requests:
+            if answer is not None:
+                await context.write(answer)
 
-    async def ask_port(*_: object) -> peer_pb2.StreamPortReply:
-        return peer_pb2.StreamPortReply(port=port, level=level)
-
-    monkeypatch.setattr(locator, "ask_port", ask_port)
-    sidecar = StubSidecar(ONE, None, addresses={TWO: "127.0.0.1:1"}, level=2 if level else 1)
+    server = make_server()
+    services = {
+        "parti.v1.Peer": {"StreamPort": grpc.unary_unary_rpc_method_handler(stream_port)},
+        "parti.v1.PeerStreams": {"Raft": grpc.stream_stream_rpc_method_handler(raft)},
+    }
+    server.add_generic_rpc_handlers(
+        [grpc.method_handlers_generic_handler(*each) for each in services.items()]
+    )
+    sidecar = StubSidecar(ONE, None, addresses={TWO: bind(server, "127.0.0.1:0")}, level=level)
+    await server.start()
     link = FramesLink(sidecar, TWO, LinkStats(), LocalPeer(CLUSTER, ONE, ""))
     link.send([b"r"], [])
     try:
-        yield link, sidecar
+        yield link, opened
     finally:
         await link.close()
-        await stop_listening(server)
-        await server.wait_closed()
-
-
-@pytest.mark.parametrize(
-    "says",
-    [(frame(ACCEPTED), frame(DATA, b"x")), (frame(ACCEPTED, b"x"),)],
-    ids=["an answer to raft messages", "an acceptance with words"],
-)
-async def test_a_protocol_violation_ends_the_link(
-    monkeypatch: pytest.MonkeyPatch, says: tuple[bytes, ...]
-) -> None:
-    told: list[Failure] = []
-    async with _link(monkeypatch, told, *says) as (link, sidecar):
-        await until(lambda: told, "the end")
-        assert told[0].reason is Reason.MALFORMED_FRAME
-        await until(lambda: link.stats.failed, "the failure")
+        await server.stop(0)
     assert not sidecar.failed
+
+
+@pytest.mark.parametrize("says", [{"answer": b"x"}, {"greeting": b"x"}], ids=str)
+async def test_a_protocol_violation_ends_the_link(says, caplog):
+    caplog.set_level(logging.DEBUG, "parti_sidecar")
+    async with _link(**says) as (link, opened):
+        await until(lambda: link.stats.failed, "the failure")
+    assert opened
+    assert "MALFORMED_FRAME" in str([vars(record) for record in caplog.records])
 
 
 async def test_the_refusal_of_the_peer_api_is_raised() -> None:
@@ -85,13 +82,14 @@ async def test_the_refusal_of_the_peer_api_is_raised() -> None:
     await cluster.stop()
 
 
-async def test_nothing_is_sent_to_a_program_that_cannot_read_it(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """An old member accepts any stream, and would exit on the first entry in a new format."""
-    told: list[Failure] = []
-    async with _link(monkeypatch, told, frame(ACCEPTED), level=1) as (link, sidecar):
+@pytest.mark.parametrize(
+    ("member", "remedy"),
+    [({"level": 2}, "at level 2"), ({"grpc_streams": False}, "peer_server: grpcio; remove")],
+    ids=["level", "server"],
+)
+async def test_nothing_is_sent_to_a_program_that_cannot_read_it(member, remedy, caplog):
+    """A member exits on the first entry in a format that it does not know."""
+    async with _link(**member) as (link, opened):
         await until(lambda: link.stats.refused, "the refusal")
-        assert not told, "it was dialled"
-        assert not link.stats.opened
-    assert not sidecar.failed
+    assert (opened, link.stats.opened) == ([], 0)
+    assert remedy in str([vars(record) for record in caplog.records])

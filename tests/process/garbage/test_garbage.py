@@ -188,7 +188,6 @@ async def test_the_store_and_the_operation_of_a_cluster(tmp_path):
             await check_repeated(rig, operation, TIMES)
 
 
-@pytest.mark.parametrize("server", ["builtin", "grpcio"])
-async def test_senders_that_come_and_go(tmp_path, server):
-    async with uncollected_cluster(tmp_path, "async_worker", "--peer-server", server) as rig:
+async def test_senders_that_come_and_go(tmp_path):
+    async with uncollected_cluster(tmp_path, "async_worker") as rig:
         await check_repeated(rig, join_and_stop_a_sender, 3)

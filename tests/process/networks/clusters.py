@@ -75,7 +75,6 @@ class Cluster:
                 "peer": 1,
                 "admin": 2,
                 "http": 3,
-                "peer-stream": 4,
                 "gateway-link": 5,
                 "gateway": 6,
             }
