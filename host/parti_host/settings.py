@@ -11,11 +11,10 @@ import msgspec
 
 from parti.entities._hosting import Store, entity_limits, store_at, store_from_file
 from parti_common.logs import LogFormat
-from parti_common.text.user_input import bare
 from parti_host import limits
 from parti_http1.dialling import Endpoint
 from parti_server.settings.definitions import setting, settings_of
-from parti_server.settings.kinds import BadValueError, BindAddress, Choice, Number
+from parti_server.settings.kinds import BadValueError, BindAddress, Choice, Number, without_quotes
 from parti_server.settings.worker_url import worker_endpoint
 
 _SPAN_MS_MAX: Final = entity_limits.SPAN_S_MAX * 1000
@@ -106,9 +105,9 @@ def read_settings(environment: Mapping[str, str]) -> HostConfig:
     """Read the settings; raise ValueError with the name of a variable that is wrong."""
     values: dict[str, Any] = {}
     for row in SETTINGS:
-        if text := bare(environment.get(row.env_name, "")):
+        if text := environment.get(row.env_name, "").strip():
             try:
-                values[row.name] = row.kind.parse(text)
+                values[row.name] = row.kind.parse(without_quotes(text))
             except BadValueError as error:
                 raise ValueError(f"{row.env_name}: {error}") from None
         elif row.default is MISSING:

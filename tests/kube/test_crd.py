@@ -190,7 +190,7 @@ def _dry_run(place: Kubectl, *documents: str) -> list[dict[str, Any]]:
     """Return the objects as the API server would store them."""
     create = ("create", "--dry-run=server", "--validate=strict", "--output=json", "--filename=-")
     text = "\n---\n".join(documents).replace("parti.dev/v1alpha1", f"{GROUP}/v1alpha1")
-    stored = read_objects(place(*create, given=text))
+    stored = read_objects(place(*create, given=text).encode())
     assert len(stored) == len(documents)
     return stored
 
@@ -202,7 +202,7 @@ def test_converted_public_deployments_and_their_pods_are_accepted(place: Kubectl
         each["metadata"].pop("namespace", None)
     create = ("create", "--dry-run=server", "--validate=false", "--output=json", "--filename=-")
     listing = json.dumps({"apiVersion": "v1", "kind": "List", "items": written})
-    printed = read_objects(place(*create, given=listing))
+    printed = read_objects(place(*create, given=listing).encode())
     results = [deployments.with_remedies(each) for each in written]
     results += [deployments.with_remedies(each, deployments.ROUTE) for each in printed]
     converted = [result.stdout for result in results if result.exit_code == 0]

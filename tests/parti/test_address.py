@@ -35,7 +35,7 @@ def test_a_host_without_a_port_gets_the_default_port(
 def test_a_wrong_address_is_refused_when_it_is_given(
     make: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with pytest.raises(ValueError, match="without TLS"):
+    with pytest.raises(ValueError, match="write HOST:PORT"):
         make("https://localhost")
     monkeypatch.setenv("PARTI_ADDRESS", "localhost:http")
     with pytest.raises(ValueError, match=r"^PARTI_ADDRESS: .*from 1 to 65535"):

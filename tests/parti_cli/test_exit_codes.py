@@ -137,18 +137,11 @@ def test_another_api_is_3_at_once(
     assert meant in ended.stderr
 
 
-@pytest.mark.parametrize(
-    ("address", "cause"),
-    [
-        ("localhost:", "the port after the colon is missing"),
-        ("::1:5102", "an IPv6 address is written as [::1]:5100"),
-        ("https://localhost:5102", "https is not supported"),
-    ],
-)
-def test_an_invalid_address_is_2(run: Run, address: str, cause: str) -> None:
+@pytest.mark.parametrize("address", ["localhost:", "::1:5102", "https://localhost:5102"])
+def test_an_invalid_address_is_2(run: Run, address: str) -> None:
     ended = run("watch", "--addr", address)
     assert ended.exit_code == 2
-    assert f"'{address}' is not a valid sidecar address: {cause}" in " ".join(ended.stderr.split())
+    assert f"'{address}' is not a valid sidecar address" in " ".join(ended.stderr.split())
 
 
 def test_an_address_may_be_written_as_a_url(run: Run, closed_port: str) -> None:

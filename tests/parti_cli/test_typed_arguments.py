@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import sys
-
 import click
 import pytest
 
-from parti_cli import main
 from parti_cli.params.numbers import Seconds, Whole
 from tests.parti_cli.conftest import Run
 from tests.parti_cli.fakes import FakeCluster
@@ -18,14 +15,11 @@ from tests.parti_cli.fakes import FakeCluster
     [
         ("5", 5),
         ("1.500", 1.5),
-        ("1,5", 1.5),
-        ("0,1", 0.1),
         ("5 s", 5),
         ("500ms", 0.5),
         ("2 min", 120),
         ("24h", 86_400),
         ("7 days", 604_800),
-        ("\u201c5\u201d", 5),
         ("1e2", 100),
     ],
 )
@@ -38,14 +32,14 @@ def test_nan_is_refused_as_a_time() -> None:
         Seconds(min=1, max=2).convert("NaN", None, None)
 
 
-@pytest.mark.parametrize(("typed", "number"), [("032", 32), ("10\u00a0000", 10_000), ("8.0", 8)])
+@pytest.mark.parametrize(("typed", "number"), [("032", 32), ("10_000", 10_000), ("8.0", 8)])
 def test_a_whole_number_is_read(typed: str, number: int) -> None:
     assert Whole(min=0).convert(typed, None, None) == number
 
 
 @pytest.mark.parametrize(
     ("typed", "expected"),
-    [("1,000", "may mean 1000 or 1"), ("1.5", "not a valid"), ("many", "many")],
+    [("1,000", "1,000"), ("1.000", "1.000"), ("1.5", "not a valid"), ("many", "many")],
 )
 def test_an_ambiguous_or_invalid_whole_number_is_refused(typed: str, expected: str) -> None:
     with pytest.raises(click.BadParameter, match=expected):
@@ -61,7 +55,7 @@ def test_policy_set_accepts_any_case_spacing_and_units(run: Run, cluster: FakeCl
         1_500,
         False,
     )
-    assert "may mean 1000 or 1" in run("policy", "set", "voters_max=1,000").stderr
+    assert "not '1,000'" in run("policy", "set", "voters_max=1,000").stderr
 
 
 @pytest.mark.parametrize(
@@ -70,18 +64,7 @@ def test_policy_set_accepts_any_case_spacing_and_units(run: Run, cluster: FakeCl
 def test_a_name_in_typographic_quotes_is_refused(run: Run, command: tuple[str, ...]) -> None:
     refused = run(*command, "\u201ca\u201d")
     assert refused.exit_code == 2
-    assert "write a" in refused.stderr
-
-
-def test_a_typographic_dash_is_diagnosed(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr(sys, "argv", ["parti", "members", "\u2014timeout", "5"])
-    monkeypatch.setattr("gc.freeze", lambda: None)  # it would keep the garbage of other tests
-    with pytest.raises(SystemExit) as ended:
-        main.main()
-    assert ended.value.code == 2
-    assert "\u2014timeout begins with a typographic dash" in capsys.readouterr().err
+    assert "has quotes" in refused.stderr
 
 
 @pytest.mark.parametrize("typed", ["inf", "9999999999"])

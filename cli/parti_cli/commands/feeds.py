@@ -21,7 +21,6 @@ from parti_common.formats.checkpoints import (
     current,
     slot_of,
 )
-from parti_common.text.user_input import bare
 from parti_proto import kv_pb2
 
 __all__ = ["feeds"]
@@ -124,7 +123,7 @@ def forget(settings: Settings, feed: str) -> None:
 
 
 def _wanted(to: str | None, after: str | None) -> str:
-    to, after = bare(to or ""), bare(after or "")
+    to, after = (to or "").strip(), (after or "").strip()
     if bool(to) == bool(after):
         raise click.UsageError("give either --to or --after")
     if after:

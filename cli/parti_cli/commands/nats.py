@@ -12,7 +12,6 @@ from parti_cli import output
 from parti_cli.errors import CliError
 from parti_cli.params.numbers import Seconds, Size, Whole
 from parti_cli.params.paths import HomePath
-from parti_common.text.user_input import bare
 
 __all__ = ["nats"]
 
@@ -75,8 +74,8 @@ def prepare(stream: str, subject: str, partitions: int, **options: Any) -> None:
         import parti.nats  # noqa: PLC0415 - an extra, and slow to import
 
         config = parti.nats.stream_config(
-            bare(stream),
-            bare(subject),
+            stream.strip(),
+            subject.strip(),
             partitions,
             key_hash=options["key_hash"],
             copy_of=options["copy_of"],

@@ -55,7 +55,7 @@ _Loader.add_constructor(_TAG + "bool", _boolean)
 _Loader.add_constructor(_TAG + "int", _integer)
 
 
-def load_all(text: str) -> Iterator[Any]:
+def load_all(text: str | bytes) -> Iterator[Any]:
     """Yield the documents of a text. Raises YAMLError and ValueError."""
     loader = _Loader(text)
     while loader.check_node():

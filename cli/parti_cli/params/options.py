@@ -13,7 +13,7 @@ from parti_cli.connection import AdminConnection, AppConnection
 from parti_cli.params.numbers import Seconds, Whole
 from parti_cli.params.paths import HomePath
 from parti_common.net.addresses import BadAddressError, read_address
-from parti_common.text.user_input import bare, trimmed
+from parti_common.text.user_input import unquoted
 
 __all__ = [
     "PARTITION",
@@ -89,10 +89,10 @@ def as_label(_context: click.Context, _option: click.Parameter, text: str | None
     """Trim a name that the cluster will store; reject it if the shell left quotes around it."""
     if text is None:
         return None
-    if bare(text) != trimmed(text):
-        words = f"{text} has quotes that would become part of the name: write {bare(text)}"
-        raise click.BadParameter(words)
-    return trimmed(text)
+    try:
+        return unquoted(text)
+    except ValueError as error:
+        raise click.BadParameter(f"{text} {error}") from None
 
 
 def _address_option(

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from parti_common.text.files import typed_path
+from parti_common.text.user_input import typed_path, unquoted
 
 __all__ = ["HomePath"]
 
@@ -17,4 +17,10 @@ class HomePath(click.Path):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """Return the expanded path, or fail with a usage error."""
-        return super().convert(typed_path(os.fspath(value)), param, ctx)
+        path = typed_path(os.fspath(value))
+        if not os.path.lexists(path):
+            try:
+                unquoted(path)
+            except ValueError as error:
+                self.fail(f"{path} {error}", param, ctx)
+        return super().convert(path, param, ctx)

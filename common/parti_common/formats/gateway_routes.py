@@ -13,8 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from parti_common.text.quantities import MILLISECONDS, read_number
-from parti_common.text.user_input import bare
+from parti_common.text.quantities import duration_ms
 
 KEY: Final = "{key}"
 ROUTES_MAX: Final = 64
@@ -28,7 +27,6 @@ _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,128}")
 _SOURCES: Final = ("header", "query", "cookie")
 _SWITCHES: Final = ("mint", "local")
 _SAME_SITES: Final = ("Lax", "Strict", "None")
-_DURATION_STEP: Final = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,2})? ?[A-Za-z]+")
 _MINTED_SAMPLES: Final = ("0123456789abcdef" * 2, "fedcba9876543210" * 2)
 # The gateway removes or rewrites these headers, so the server could not read the key from them.
 _RESERVED_HEADER: Final = re.compile(
@@ -66,7 +64,7 @@ class Route(NamedTuple):
     @property
     def timeout_ms(self) -> int:
         """The timeout; 0 if there is none."""
-        return _duration_ms(self.timeout) or 0
+        return duration_ms(self.timeout) or 0
 
     @property
     def segments(self) -> tuple[str, ...]:
@@ -105,7 +103,7 @@ def route_from_object(fields: object) -> Route:
 
 def route_from_flag(text: str) -> Route:
     """Return the route for `PATH[,NAME=VALUE]...[,mint][,local]`, such as `/api,header=X-Id`."""
-    before, *patterns = re.split(r",\s*pattern=", bare(text), maxsplit=1)
+    before, *patterns = re.split(r",\s*pattern=", text.strip(), maxsplit=1)
     path, *options = before.split(",")
     fields: dict[str, object] = {"path": path.strip()}
     if patterns:
@@ -275,7 +273,7 @@ def _check_pattern(route: Route) -> None:
 
 
 def _check_timeout(route: Route) -> None:
-    timeout_ms = _duration_ms(route.timeout)
+    timeout_ms = duration_ms(route.timeout.strip() or "0s")
     if timeout_ms is None or timeout_ms > TIMEOUT_MS_MAX:
         raise ValueError(
             f"the route {route.path} has the invalid timeout {route.timeout[:200]!r}: "
@@ -296,14 +294,6 @@ def _checked_same_site(route: Route) -> str:
             f"the route {route.path} sets no cookie: remove sameSite, or set both cookie and mint"
         )
     return same_site
-
-
-def _duration_ms(text: str) -> int | None:
-    """Return the sum of the steps of a duration such as `1m30s`, or None if it is invalid."""
-    steps = [read_number(step, int, MILLISECONDS) for step in _DURATION_STEP.findall(text)]
-    if None in steps or _DURATION_STEP.sub("", text).strip():
-        return None
-    return sum(filter(None, steps))
 
 
 def key_pattern(route: Route) -> re.Pattern[str]:

@@ -1,7 +1,7 @@
 """Read a list of named records from text: names, a table with a header, JSON or YAML.
 
-`read_records` detects the format and removes what spreadsheets, PowerShell and Markdown add to a
-table. It refuses ambiguous text, because a wrong guess could produce thousands of wrong records.
+`read_records` detects the format. It refuses ambiguous text, because a wrong guess could produce
+thousands of wrong records.
 """
 
 from __future__ import annotations
@@ -13,29 +13,12 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
-from parti_common.text.user_input import bare, trimmed
+from parti_common.text.user_input import trimmed, unquoted
 from parti_common.text.yaml_records import is_yaml, read_yaml_records
 
 _SEPARATORS: Final = "\t;,|"
-# Matches the extra first line that Excel or PowerShell writes into a CSV file.
-_PREAMBLE: Final = re.compile(r'\A(?:"?sep=."?|#TYPE .*)$', re.MULTILINE)
 _QUOTED_CELL: Final = re.compile(r'"((?:[^"]|"")+)"')
-# Matches a cell of the separator row below a Markdown table's header.
-_MARKDOWN_RULE: Final = re.compile(r"(?::?-{3,}:?)?")
 _SUM_LABELS: Final = frozenset({"total", "grand total", "sum"})
-# One such line shows that the text is markup rather than a list of names.
-_MARKUP: Final = {
-    "XML or HTML": re.compile(r"<[?!].*|<\w[^<>]*>.*</\w+>|</\w+>|<\w+(?: [^<>]*)?/>"),
-    "a bulleted list": re.compile(r"[-*+\u2022]\s.*"),
-    "Markdown": re.compile(r"#{2,6} .*|```.*|-{3,}|={3,}"),
-    "TOML or INI": re.compile(r"[\w.-]+ *= *[\[\"].*"),
-}
-# A single name may look like this ("1. FC Basel"), so these count only if every line matches.
-_MARKUP_THROUGHOUT: Final = {
-    "a numbered list": re.compile(r"\d+[.)] .*"),
-    "a YAML mapping": re.compile(r"[\w.-]+:(?: .*)?"),
-    "TOML or INI": re.compile(r"[\w.-]+ = .*"),
-}
 
 Warn = Callable[[str], None]
 Records = Iterator[tuple[str, Any]]  # the position ("line 3"), and a name or a dict of fields
@@ -46,7 +29,7 @@ def read_records(text: str, columns: frozenset[str], warn: Warn) -> Records:
 
     `columns` are the expected column titles, including "name". A "data" cell holds JSON.
     """
-    text = _without_leading_comments(_PREAMBLE.sub("", text))
+    text = _without_leading_comments(text)
     if is_yaml(text):
         return read_yaml_records(text)
     lines = [
@@ -66,9 +49,8 @@ def read_records(text: str, columns: frozenset[str], warn: Warn) -> Records:
             f"{lines[0][0]} begins a table that is laid out with spaces: save it as CSV or JSON, "
             "as `parti items list -o json` does"
         )
-    for separator in _SEPARATORS:
-        if "name" in (bare(title).lower() for title in first.split(separator)):
-            return _table(text, separator, warn)
+    if separator := _header_separator(first):
+        return _table(text, separator, warn)
     return _names([(where, line) for where, line in lines if not _is_comment(line)])
 
 
@@ -117,41 +99,36 @@ def _is_space_aligned(first: str, second: str, columns: frozenset[str]) -> bool:
     return "name" in titles and (underlined or {"name"} < titles <= columns)
 
 
-def _refuse_markup(lines: list[tuple[str, str]]) -> None:
-    """Raise ValueError if the lines are markup that would otherwise be misread as names."""
-    found = [
-        (where, kind)
-        for where, line in lines
-        for kind, pattern in _MARKUP.items()
-        if pattern.fullmatch(line)
-    ]
-    found += [
-        (lines[0][0], kind)
-        for kind, pattern in _MARKUP_THROUGHOUT.items()
-        if len(lines) > 1 and all(pattern.fullmatch(line) for _, line in lines)
-    ]
-    if found:
-        where, kind = found[0]
-        raise ValueError(
-            f"{where} seems to be {kind}: save the list as CSV, JSON or a YAML list, "
-            "or put such names in quotes"
-        )
+def _header_separator(line: str) -> str:
+    """Return the separator at which a line splits into a table's header, or "" if there is none."""
+    return next((each for each in _SEPARATORS if "name" in map(_title, line.split(each))), "")
+
+
+def _title(cell: str) -> str:
+    return trimmed(cell).strip('"').lower()
 
 
 def _names(lines: list[tuple[str, str]]) -> Records:
-    _refuse_markup(lines)
+    for where, line in lines:
+        if _header_separator(line):
+            raise ValueError(
+                f"{where} seems to be a header: delete the lines above it, or begin each with '# '"
+            )
     for where, line in lines:
         if line == '""':
             continue
         if cell := _QUOTED_CELL.fullmatch(line):
             yield where, trimmed(cell[1].replace('""', '"'))
             continue
-        if bare(line) == line and any(separator in line for separator in _SEPARATORS):
+        if any(separator in line for separator in _SEPARATORS):
             raise ValueError(
                 f"{where} seems to have columns: begin the file with a header such as "
-                "name,weight, or put a name with such characters in quotes"
+                "name,weight, or put a name with such characters in double quotes"
             )
-        yield where, bare(line)
+        try:
+            yield where, unquoted(line)
+        except ValueError as error:
+            raise ValueError(f"{where} {error}, or use double quotes") from None
 
 
 def _table(text: str, separator: str, warn: Warn) -> Records:
@@ -159,12 +136,10 @@ def _table(text: str, separator: str, warn: Warn) -> Records:
     rows = filter(any, ([trimmed(cell) for cell in row] for row in reader))
     left_out: set[int] = set()
     try:
-        titles = [bare(title).lower() for title in next(rows)]
+        titles = [_title(cell) for cell in next(rows)]
         if twice := [title for title in titles if title and titles.count(title) > 1]:
             raise ValueError(f"the header has the column {twice[0]!r} twice")
-        for at, row in enumerate(rows):
-            if at == 0 and separator == "|" and all(map(_MARKDOWN_RULE.fullmatch, row)):
-                continue
+        for row in rows:
             where = f"line {reader.line_num}"
             if any(row[len(titles) :]):
                 raise ValueError(f"{where} has more columns than the header")

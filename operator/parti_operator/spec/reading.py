@@ -7,26 +7,15 @@ never guessed.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, TypeVar
 
+from parti_common.text.quantities import duration_ms
 from parti_operator.spec.problems import InvalidSpecError, Problem
-
-_UNIT_MS = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000}
-_STEP = re.compile(r"(\d{1,9})(ms|s|m|h)")
-_DURATION = re.compile(rf"(?:{_STEP.pattern})+")
 
 Choice = TypeVar("Choice", bound=StrEnum)
 Value = TypeVar("Value")
-
-
-def duration_ms(text: str) -> int | None:
-    """Parse a duration such as `500ms`, `2s` or `1h30m` to milliseconds; None if it is invalid."""
-    if not _DURATION.fullmatch(text):
-        return None
-    return sum(int(count) * _UNIT_MS[unit] for count, unit in _STEP.findall(text))
 
 
 class Section:

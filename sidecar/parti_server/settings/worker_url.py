@@ -10,7 +10,6 @@ from ipaddress import ip_address
 
 import msgspec
 
-from parti_common.text.user_input import bare
 from parti_http1.dialling import Endpoint
 from parti_server.settings.kinds import BadValueError, SocketPath, host_and_port
 
@@ -58,7 +57,7 @@ class WorkerUrl(msgspec.Struct, frozen=True):
     def parse(self, raw: object) -> object:
         if not isinstance(raw, str):
             raise BadValueError(f"must be a URL, not {raw!r}")
-        return worker_endpoint(bare(raw)).url if bare(raw) else ""
+        return worker_endpoint(raw.strip()).url if raw.strip() else ""
 
     def show(self, value: object) -> object:
         return value
@@ -72,7 +71,7 @@ class UrlPath(msgspec.Struct, frozen=True):
     def parse(self, raw: object) -> object:
         if not isinstance(raw, str):
             raise BadValueError(f"must be a path, not {raw!r}")
-        return _checked_path(bare(raw)) if bare(raw) else ""
+        return _checked_path(raw.strip()) if raw.strip() else ""
 
     def show(self, value: object) -> object:
         return value

@@ -6,7 +6,6 @@ from urllib.parse import SplitResult, urlsplit
 
 import msgspec
 
-from parti_common.text.user_input import bare
 from parti_server.settings.kinds import BadValueError
 
 
@@ -18,7 +17,7 @@ class CollectorUrl(msgspec.Struct, frozen=True):
     def parse(self, raw: object) -> object:
         if not isinstance(raw, str):
             raise BadValueError(f"must be a URL, not {raw!r}")
-        text = bare(raw)
+        text = raw.strip()
         if not text:
             return ""
         if set(text) & set("@?#"):  # the error omits the URL, which may hold a secret

@@ -19,7 +19,6 @@ from urllib.parse import unquote_to_bytes, urlsplit
 
 from parti_common.clocks import wall_clock_unix_ms
 from parti_common.logs import event
-from parti_common.text.user_input import bare
 from parti_sidecar.http_worker.answers import retry_after_ms
 from parti_sidecar.metrics.meters import SpanCounts
 from parti_sidecar.tracing.otlp import Span, encode, rejected_spans
@@ -46,7 +45,7 @@ def headers_from(environ: Mapping[str, str]) -> dict[str, bytes]:
     """
     variable = next((name for name in _HEADER_VARIABLES if environ.get(name)), "")
     headers = {}
-    for position, entry in enumerate(bare(environ.get(variable, "")).split(","), 1):
+    for position, entry in enumerate(environ.get(variable, "").strip().split(","), 1):
         found = _HEADER.fullmatch(unquote_to_bytes(entry.strip().encode(errors="surrogateescape")))
         if found and (name := found[1].decode().lower()) not in _OWN_HEADERS:
             headers[name] = found[2]

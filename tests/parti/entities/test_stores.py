@@ -51,7 +51,7 @@ async def test_a_url_from_a_secret_or_sqlalchemy_opens_the_same_database(
 ) -> None:
     await takes(store, Fence(1, 0, 1, 0))
     scheme, _, rest = url.partition(":")
-    same = store_at(f"\ufeff'{scheme.upper()}+driver:{rest}'\r\n")
+    same = store_at(f"{scheme.upper()}+driver:{rest}\r\n")
     try:
         assert (await same.take("d", [Fence(1, 0, 1, 0)])).cluster_id == "c"
     finally:

@@ -34,7 +34,7 @@ FORMS = {
     "json lines": "\n".join(map(json.dumps, OBJECTS)),
     "windows": YAML.replace("\n", "\r\n").encode("utf-8-sig"),
     "powershell": YAML.replace("\n", "\r\n").encode("utf-16"),
-    "web page": YAML.replace("\n  ", "\n\xa0\xa0"),
+    "json from powershell": json.dumps(LIST, indent=4).encode("utf-16"),
     "with a patch": f"{YAML}---\n{PATCH}",
     "with other kinds": YAML + "---\napiVersion: serving.knative.dev/v1\nkind: Service\n",
 }
@@ -102,6 +102,7 @@ def test_a_namespace_chooses_the_deployment_and_its_neighbours():
         ("kind: Deployment\nspec:\n  replicas: {{ .Values.count }}\n", (), "helm template"),
         ("&a [*a]", (), "neither YAML nor JSON"),
         ("name: Zoë".encode("latin-1"), (), "UTF-8"),
+        (YAML + "\xa0\xa0paused: true\n", (), "indent with plain spaces"),
         (PATCH, (), "other is invalid: Object missing required field `template`"),
         (
             [deployment(containers=[app(ports=[{"containerPort": "80"}])])],

@@ -49,7 +49,7 @@ def test_parked_messages_outlast_a_long_handover_unless_a_setting_says_otherwise
     ("settings", "reason"),
     [
         (("handover_ms=70s", "drain_ms=20s"), "must be below drain_ms"),
-        (("handover_ms=1,000",), "may mean 1000"),
+        (("handover_ms=1,000",), "not '1,000'"),
         (("handover_ms=soon",), "'soon'"),
     ],
 )

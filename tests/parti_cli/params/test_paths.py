@@ -36,5 +36,6 @@ def test_an_existing_folder_named_tilde_is_not_expanded(run: Run, home: Path) ->
     assert f"{home.parent}/~/x" in run("dev", "status", "--dir=~/x").stderr
 
 
-def test_quotes_and_line_ends_from_an_env_file_are_dropped(run: Run, home: Path) -> None:
-    assert f"cluster in {home}/x\n" in run("dev", "status", '--dir="~/x"\r').stderr
+def test_an_env_file_may_leave_a_line_end_but_no_quotes(run: Run, home: Path) -> None:
+    assert f"cluster in {home}/x\n" in run("dev", "status", "--dir=~/x\r").stderr
+    assert "has quotes" in run("dev", "status", '--dir="~/x"\r').stderr

@@ -20,7 +20,6 @@ from parti_common.formats.gateway_routes import (
     ("flag", "route"),
     [
         ("/docs/{key}", Route("/docs/{key}")),
-        ("'/docs/{key}/'", Route("/docs/{key}")),
         ("/, header=X-Tenant", Route("/", header="X-Tenant")),
         ("/a,cookie=sid,mint", Route("/a", cookie="sid", mint=True)),
         ("/a,pattern=.{2,40},query=q,mint=True", Route("/a", "", "q", "", ".{2,40}", mint=True)),

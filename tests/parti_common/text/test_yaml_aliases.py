@@ -16,7 +16,7 @@ def nested(form, levels):
 
 
 def converted(text, _path):
-    return read_objects(CLUSTER % text)[0]["spec"]
+    return read_objects((CLUSTER % text).encode())[0]["spec"]
 
 
 def item(text, _path):

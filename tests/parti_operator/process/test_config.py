@@ -59,17 +59,19 @@ def test_the_error_names_the_invalid_setting(argv: list[str], words: str) -> Non
         load_config(argv, {})
 
 
-def test_settings_tolerate_quotes_units_case_and_whitespace() -> None:
+def test_settings_tolerate_units_case_and_whitespace() -> None:
     environ = {
-        "PARTI_OPERATOR_RESYNC_SECONDS": '"10 min"',
+        "PARTI_OPERATOR_RESYNC_SECONDS": "10 min",
         "PARTI_OPERATOR_LOG_LEVEL": "Warning\r",
         "PARTI_OPERATOR_ALL_NAMESPACES": " On ",
     }
-    config = load_config(["\u2014concurrency", "8"], environ)
+    config = load_config(["--concurrency", "8"], environ)
     assert (config.resync_ms, config.concurrency, config.namespaces) == (600_000, 8, ())
     assert config.log_level is LogLevel.WARNING
-    with pytest.raises(ConfigError, match="may mean 1000 or 1"):
+    with pytest.raises(ConfigError, match="not '1,000'"):
         load_config(["--resync-seconds", "1,000"], {})
+    with pytest.raises(ConfigError, match="sidecar_image: has quotes"):
+        load_config(["--sidecar-image", '"a/b:1"'], {})
 
 
 def test_help_names_every_variable(capsys: pytest.CaptureFixture[str]) -> None:

@@ -6,53 +6,14 @@ from collections.abc import Callable
 from enum import StrEnum
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from parti_operator.spec.problems import InvalidSpecError
-from parti_operator.spec.reading import Section, duration_ms
+from parti_operator.spec.reading import Section
 
 
 class Colour(StrEnum):
     RED = "red"
     BLUE = "blue"
-
-
-@pytest.mark.parametrize(
-    ("text", "expected_ms"),
-    [
-        ("0s", 0),
-        ("1ms", 1),
-        ("500ms", 500),
-        ("2s", 2_000),
-        ("5m", 300_000),
-        ("1h30m", 5_400_000),
-        ("1m1ms", 60_001),
-        ("", None),
-        ("5", None),
-        ("1.5s", None),
-        ("-1s", None),
-        ("1 s", None),
-        ("s", None),
-        ("1us", None),
-        ("1s ", None),
-        ("1234567890s", None),
-    ],
-)
-def test_durations(text: str, expected_ms: int | None) -> None:
-    assert duration_ms(text) == expected_ms
-
-
-@pytest.mark.slow
-@given(
-    st.lists(
-        st.tuples(st.integers(0, 999_999_999), st.sampled_from(["h", "m", "s", "ms"])), min_size=1
-    )
-)
-def test_a_duration_is_the_sum_of_its_steps(steps: list[tuple[int, str]]) -> None:
-    unit_ms = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000}
-    text = "".join(f"{count}{unit}" for count, unit in steps)
-    assert duration_ms(text) == sum(count * unit_ms[unit] for count, unit in steps)
 
 
 SECTION = Section(

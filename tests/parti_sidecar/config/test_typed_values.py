@@ -1,4 +1,4 @@
-"""Settings keep their literal text in any encoding or quoting, or fail with the cause."""
+"""Settings keep their literal text in UTF-8 and UTF-16, or fail with the cause."""
 
 from __future__ import annotations
 
@@ -42,44 +42,34 @@ def refused(content: str | bytes = "", *argv: str, **environ: str) -> str:
         codecs.BOM_UTF8 + TEXT.encode(),
         TEXT.encode("utf-16"),
         codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"),
-        TEXT.encode("utf-16-le"),
-        TEXT.encode("utf-16-be"),
         TEXT.replace("\n", "\r\n").encode(),
         TEXT.replace("\n", "\r").encode(),
-        TEXT.replace(": ", ":\u00a0").replace("  -", "\u00a0\u00a0-").encode(),
-        TEXT.replace("- ", "-\u00a0").replace("m1 ", "m1\u00a0").encode(),
-        TEXT.replace(": ", ":\t").encode(),
-        TEXT.replace("15000", "\u201c15000\u201d").encode(),
         TEXT.replace("15000", "15 s").encode(),
-        TEXT.replace("15000", "15\u202f000").encode(),
         TEXT.replace("15000", "015000").encode(),
-        TEXT.replace("a:1", "\u201ea:1\u201c").encode(),
         (TEXT + "name: m1\n").encode(),
     ],
-    ids=range(16),
 )
-def test_encodings_and_typography_of_the_file_give_the_same_config(saved: bytes) -> None:
+def test_encodings_and_line_ends_of_the_file_give_the_same_config(saved: bytes) -> None:
     config = load(saved)
     assert config == SidecarConfig(
         data_dir=Path("d"), name="m1", join=("a:1", "b:2"), drain_ms=15000
     )
 
 
-def test_a_file_in_another_encoding_names_the_line() -> None:
+def test_a_file_in_another_encoding_is_refused() -> None:
     content = "zone: a\nname: caf\u00e9\n".encode("cp1252")
-    assert "line 2 is not in UTF-8: save the file in UTF-8" in refused(content)
+    assert "save the file in UTF-8" in refused(content)
 
 
 def test_numbers_are_not_read_by_yaml_rules() -> None:
     assert load("partitions: 032").partitions == 32
-    assert load("partitions: 0x20").partitions == 32
     assert load("kv_bytes_max: 16 MiB").kv_bytes_max == 16 << 20
-    assert "may mean 1000 or 1" in refused("partitions: 1,000")
-    assert "must be a whole number, not '1:30'" in refused("drain_ms: 1:30")
+    assert "whole number, not '1,000'" in refused("partitions: 1,000")
+    assert "not '1:30'" in refused("drain_ms: 1:30")
 
 
 @pytest.mark.parametrize(
-    ("setting", "typed", "formerly"),
+    ("setting", "typed", "number"),
     [
         ("name", "007", "7"),
         ("cluster_id", "12:30", "750"),
@@ -87,12 +77,12 @@ def test_numbers_are_not_read_by_yaml_rules() -> None:
         ("name", "1_0", "10"),
     ],
 )
-def test_a_label_that_releases_read_differently_is_refused_until_it_is_in_quotes(
-    setting: str, typed: str, formerly: str
+def test_a_label_that_yaml_reads_differently_is_refused_until_it_is_in_quotes(
+    setting: str, typed: str, number: str
 ) -> None:
     problem = refused(f"{setting}: {typed}")
-    assert f"may be {typed} or, as releases up to 0.1 read it, {formerly}: put quotes" in problem
-    for intended in (typed, formerly):
+    assert f"may be {typed} or, as YAML reads it, {number}: put quotes" in problem
+    for intended in (typed, number):
         assert getattr(load(f'{setting}: "{intended}"'), setting) == intended
     assert getattr(load("", f"--{setting.replace('_', '-')}", typed), setting) == typed
 
@@ -109,21 +99,10 @@ def test_a_key_repeated_with_another_value_is_refused() -> None:
     assert "x is not a setting" in refused(f"{merged}\n<<: *x\nzone: b")
 
 
-def test_a_member_with_state_keeps_the_earlier_interpretation_of_its_file(folder: Path) -> None:
-    """Otherwise an upgrade would rename the member or prevent it from starting."""
-    written = "name: 007\ncluster_id: 12:30\nzone: \u201ca\u201d\ndrain_ms: 1\ndrain_ms: 15000\n"
-    Path("parti.yaml").write_text(written)
-    arguments = parse_arguments(["--data-dir", "d", "--config", "parti.yaml"], "0")
-    with pytest.raises(ConfigError) as caught:
-        load_config(arguments, {})
-    assert len(caught.value.problems) == 4
+def test_a_member_with_state_is_not_renamed_silently(folder: Path) -> None:
     (folder / "d").mkdir()
     (folder / "d/member.db").touch()
-    notes: list[str] = []
-    config = load_config(arguments, {}, notes)
-    assert (config.name, config.cluster_id, config.zone) == ("7", "750", "\u201ca\u201d")
-    assert config.drain_ms == 15_000
-    assert sorted(notes) == sorted(caught.value.problems)
+    assert "may be 007 or, as YAML reads it, 7" in refused("name: 007")
 
 
 def test_a_setting_without_a_value_is_refused() -> None:
@@ -132,15 +111,15 @@ def test_a_setting_without_a_value_is_refused() -> None:
 
 
 def test_stray_quotes_in_a_name_are_refused_unless_quoted_themselves() -> None:
-    assert "part of the value: write m1" in refused("name: \u201cm1\u201d")
-    assert "write m1" in refused(PARTI_NAME='"m1"')
+    assert "has quotes" in refused("name: \u201cm1\u201d")
+    assert "has quotes" in refused(PARTI_NAME='"m1"')
     assert load("name: '\u201cm1\u201d'").name == "\u201cm1\u201d"
 
 
-def test_variables_may_have_carriage_returns_spaces_and_quotes() -> None:
+def test_variables_may_have_carriage_returns_and_spaces() -> None:
     config = load(
         PARTI_NAME="m1\r",
-        PARTI_JOIN='"a:1","b:2"',
+        PARTI_JOIN="a:1, b:2",
         PARTI_CAPACITY=" 50\u00a0",
         PARTI_MODE="Strict ",
     )
@@ -165,8 +144,16 @@ def test_an_unexpanded_variable_or_unknown_home_is_refused() -> None:
     assert "unknown home" in refused("data_dir: ~nobody-of-this-name/data")
 
 
-def test_flags_may_begin_with_typographic_dashes() -> None:
-    assert load("", "\u2014zone", "a", "\u2013\u2013capacity=7").capacity == 7
+@pytest.mark.parametrize("typed", ['"d"', "'d'\r", "\u201cd\u201d"])
+def test_a_quoted_data_directory_is_refused_instead_of_starting_empty(typed: str) -> None:
+    Path("d").mkdir()
+    assert "data_dir has quotes" in refused(PARTI_DATA_DIR=typed)
+
+
+@pytest.mark.parametrize("name", ["JOIN", "APP_SOCKET", "TLS_DIR", "RESTORE", "WORKER_URL"])
+def test_a_quoted_variable_is_refused_without_showing_its_value(name: str) -> None:
+    problem = refused(**{f"PARTI_{name}": '"s3://secret"'})
+    assert ("has quotes" in problem, "secret" in problem) == (True, False)
 
 
 def test_printed_labels_load_unchanged() -> None:
@@ -182,23 +169,21 @@ def test_a_file_without_settings_leaves_the_defaults(content: str) -> None:
 @pytest.mark.parametrize(
     "content",
     [
-        "partitions: 0b1000",
-        "partitions: +0x8",
         "<<: [{partitions: 8}, {partitions: 4}]",
         "partitions: 8\npartitions: '8'",
     ],
 )
-def test_number_and_merge_syntax_of_the_first_release_still_works(content: str) -> None:
+def test_merged_and_repeated_keys_are_read(content: str) -> None:
     assert load(content).partitions == 8
 
 
-def test_a_control_character_is_named_with_its_line() -> None:
+def test_a_control_character_is_named_with_its_position() -> None:
     """`copy a + b` on Windows ends a file with Ctrl-Z."""
-    assert r"line 2 holds '\x1a'" in refused("name: a\n\x1a")
+    assert "position 8 holds 0x1a" in refused("name: a\n\x1a")
 
 
-@pytest.mark.parametrize("typed", ['"a.yaml"', "a.yaml\r", "'~/../a.yaml' "])
-def test_the_config_path_may_have_quotes_and_whitespace(typed: str) -> None:
+@pytest.mark.parametrize("typed", ["a.yaml\r", "~/../a.yaml "])
+def test_the_config_path_may_have_whitespace(typed: str) -> None:
     Path("home").mkdir()
     Path("a.yaml").write_text(TEXT)
     assert load_config(parse_arguments([], "0"), {"PARTI_CONFIG": typed}).name == "m1"

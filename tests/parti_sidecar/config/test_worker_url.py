@@ -14,7 +14,7 @@ from parti_server.settings.worker_url import UrlPath, WorkerUrl
         ("", ""),
         ("127.0.0.1:8080", "http://127.0.0.1:8080/messages"),
         ("HTTP://LocalHost:8080/In?a=1", "http://localhost:8080/In?a=1"),
-        (' "http://localhost/"\r', "http://localhost:80/"),
+        (" http://localhost/\r", "http://localhost:80/"),
         ("http://[::1]:8080", "http://[::1]:8080/messages"),
         ("unix:/run/app.sock", "unix:/run/app.sock:/messages"),
         ("unix:///run/app.sock:/in", "unix:/run/app.sock:/in"),

@@ -189,7 +189,7 @@ def test_over_https_only_the_named_collector_gets_spans(
     [
         ("", ""),
         ("localhost:4318", "http://localhost:4318/v1/traces"),
-        (' "HTTPS://localhost/"\r\n', "https://localhost/v1/traces"),
+        (" HTTPS://localhost/\r\n", "https://localhost/v1/traces"),
         ("http://[::1]:1/otlp/v1/traces", "http://[::1]:1/otlp/v1/traces"),
     ],
 )

@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from urllib.parse import urlsplit
 
 from parti._arguments import kind_of, listed
-from parti_common.text.user_input import bare
 
 
 def servers_of(given: object, variable: str, default: str) -> list[str]:
@@ -22,9 +21,9 @@ def servers_of(given: object, variable: str, default: str) -> list[str]:
     if isinstance(given, str):
         # If the list has credentials, split only at commas: a password may contain ";" or spaces.
         separators = "," if "@" in given else r"[,;\s]"
-        given = re.split(separators, bare(given))
+        given = re.split(separators, given.strip())
     parts = listed(given, str, "servers as str")
-    return [server for part in parts if (server := bare(part))] or [default]
+    return [server for part in parts if (server := part.strip())] or [default]
 
 
 def quoted_name(name: str) -> str:

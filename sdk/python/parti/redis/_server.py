@@ -24,7 +24,6 @@ from parti.feeds import SourceError
 from parti.feeds import _limits as limits
 from parti.feeds._settings import checked_url
 from parti.feeds._tasks import SharedCall
-from parti_common.text.user_input import bare
 
 T = TypeVar("T")
 
@@ -44,7 +43,7 @@ class Server:
     """A redis-py client that follows fail-overs. Nothing connects before `open`."""
 
     def __init__(self, url: str | None, options: Mapping[str, Any]) -> None:
-        url = bare(as_text(url or os.environ.get("REDIS_URL", ""), "URL")) or "127.0.0.1"
+        url = as_text(url or os.environ.get("REDIS_URL", ""), "URL").strip() or "127.0.0.1"
         url = url if "://" in url else f"redis://{url}"
         self._service, self._sentinels = "", list[tuple[str, int]]()
         if url.partition("://")[0].lower().endswith("+sentinel"):
@@ -227,7 +226,7 @@ def _split_sentinel_url(url: str) -> tuple[str, str, list[tuple[str, int]]]:
     location, _, path = rest.partition("/")
     login, at, hosts = location.rpartition("@")
     service, _, database = path.rstrip("/").partition("/")
-    sentinels = [urlsplit(checked_url(f"//{bare(one)}", "Redis")) for one in hosts.split(",")]
+    sentinels = [urlsplit(checked_url(f"//{one.strip()}", "Redis")) for one in hosts.split(",")]
     sound = service and "@" not in path and all(one.hostname for one in sentinels)
     if not sound or not (database or "0").isdecimal():
         raise ValueError(

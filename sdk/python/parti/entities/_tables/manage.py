@@ -12,7 +12,6 @@ from parti.entities._tables.definition import Database, Table, draft_prefix
 from parti.entities.stores._columns import Status
 from parti.entities.stores._scan import check_kind, described_versions
 from parti.entities.stores._urls import split_url, store_at
-from parti_common.text.user_input import bare
 
 PROGRESS_EVERY_S: Final = 5.0
 
@@ -59,7 +58,7 @@ async def drop_table(url: str, name: str, note: Note) -> bool:
 
 async def _open(url: str, note: Note) -> Database:
     store = store_at(url)
-    if split_url(bare(url))[0] == "sqlite":
+    if split_url(url.strip())[0] == "sqlite":
         from parti.entities._tables.sqlite import SqliteTables  # noqa: PLC0415 - optional
 
         return await SqliteTables.open(store)

@@ -18,7 +18,6 @@ from typing import Any, Final, NamedTuple
 from parti.entities.stores._columns import DRAFT_PREFIX, ID_PREFIX
 from parti.entities.stores._interface import Due, Saved
 from parti.entities.stores._urls import split_url
-from parti_common.text.user_input import bare
 
 PAGE_ROWS: Final = 200
 _QUERY_S_MAX: Final = 60.0
@@ -119,7 +118,7 @@ def described_versions(counts: Mapping[int, int]) -> str:
 
 async def open_scan(url: str, *, snapshot: bool = False) -> Scan:
     """Connect to the database at `postgresql://...` or `sqlite:///file.db`."""
-    database, rest = split_url(bare(url))
+    database, rest = split_url(url.strip())
     if database == "sqlite":
         return _Sqlite(rest.removeprefix("/"), snapshot=snapshot)
     if database != "postgresql":
