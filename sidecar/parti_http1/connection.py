@@ -175,7 +175,8 @@ class Connection(asyncio.Protocol):
 
     def _end_stream(self, headers: dict[bytes, bytes]) -> None:
         connection, server = headers.get(b"connection", b""), headers.get(b"server", b"")
-        self.is_spent, self._keep = True, self._keep and closes_late(connection, server)
+        is_late = closes_late(connection, server, has_date=b"date" in headers)
+        self.is_spent, self._keep = True, self._keep and is_late
         skip_time_wait(self._transport)
 
 

@@ -17,6 +17,7 @@ EVENTS, JSON = "Content-Type: text/event-stream", "Content-Type: application/jso
 CHUNKED, LENGTH = "Transfer-Encoding: chunked", f"Content-Length: {len(BODY)}"
 CLOSE, KEEP_ALIVE = "Connection: close", "Connection: keep-alive"
 AIOHTTP = "Server: Python/3.11 aiohttp/3.14.5"
+DATE = "date: Tue, 05 Jan 2027 12:00:00 GMT"
 _TIME_WAIT = "06"
 
 needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="reads Linux's table of sockets")
@@ -54,12 +55,17 @@ ENDINGS = {
     "llama.cpp's stream": Ending((EVENTS, CHUNKED, "Keep-Alive: timeout=5, max=100")),
     "a stream that promises keep-alive": Ending((CHUNKED, KEEP_ALIVE, EVENTS), closes_late=True),
     "sse-starlette's stream": Ending((EVENTS, CHUNKED, KEEP_ALIVE, "server: uvicorn")),
+    "uvicorn's stream without its name": Ending((DATE, EVENTS, CHUNKED, KEEP_ALIVE)),
+    "the date in another spelling": Ending((EVENTS, CHUNKED, KEEP_ALIVE, DATE.upper())),
+    "the date in another header": Ending(
+        (EVENTS, CHUNKED, KEEP_ALIVE, f"X-{DATE}"), closes_late=True
+    ),
     "that promise in another spelling": Ending(
         (EVENTS, CHUNKED, "connection:x, Keep-Alive"), closes_late=True
     ),
     "that promise beside a close": Ending((EVENTS, CHUNKED, KEEP_ALIVE, CLOSE)),
     "that promise in another header": Ending((EVENTS, CHUNKED, f"X-{KEEP_ALIVE}")),
-    "aiohttp's stream": Ending((EVENTS, CHUNKED, AIOHTTP), closes_late=True),
+    "aiohttp's stream": Ending((EVENTS, CHUNKED, DATE, AIOHTTP), closes_late=True),
     "aiohttp's stream with the promise": Ending(
         (EVENTS, CHUNKED, AIOHTTP, KEEP_ALIVE), closes_late=True
     ),
@@ -106,7 +112,7 @@ REAL_SERVERS = {
         "aiohttp_server.py", needs_connection=True, arguments=("cancels",)
     ),
     "uvicorn": RealServer("uvicorn_server.py", needs_connection=False),
-    "Node": RealServer("node_server.mjs", needs_connection=True),
+    "Node": RealServer("node_server.mjs", needs_connection=False),
 }
 
 

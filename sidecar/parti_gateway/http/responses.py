@@ -36,6 +36,7 @@ _SPECIAL_LINE: Final = re.compile(rb"\n((?i:%b)):[ \t]*+([^\r]*+)\r" % b"|".join
 _LINE: Final = re.compile(rb"(\n([^:]++)[^\r]*+\r)")
 _STATUS_LINE: Final = re.compile(rb"(%b)\r?\n" % _STATUS)
 _EVENT_STREAM: Final = re.compile(rb"\n(?i:content-type:[ \t]*+text/event-stream)")
+_DATE: Final = re.compile(rb"\n(?i:date):")
 _SERVER: Final = re.compile(rb"\n(?i:server):([^\r]*+)")
 _HEAD_END: Final = re.compile(rb"\n\r?\n")
 _NO_STATUS_LINE: Final = "it does not begin with a line such as HTTP/1.1 200 OK"
@@ -149,7 +150,9 @@ class ResponseReader:
             own = self._read_framing(status, special)
             if self._chunked is not None and _EVENT_STREAM.search(lines):
                 self.is_spent, server = True, b"".join(_SERVER.findall(lines))
-                self.stays_open = self.stays_open and closes_late(b",".join(options), server)
+                has_date = _DATE.search(lines) is not None
+                is_late = closes_late(b",".join(options), server, has_date=has_date)
+                self.stays_open = self.stays_open and is_late
         written = b"".join([b"HTTP/1.1 ", digits, b" ", phrase, b"\r", lines, b"\n", own, b"\r\n"])
         if status >= 200 or status == SWITCHING_PROTOCOLS:
             self.status, self.head = status, written

@@ -1,5 +1,4 @@
-// Node with its default settings. It saves a conversation after the end of its event stream, and
-// stops that work if the client disconnects.
+// Node with its default settings. It saves a conversation after the end of its event stream.
 import { writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
@@ -7,11 +6,10 @@ import { text } from "node:stream/consumers";
 import { setTimeout } from "node:timers/promises";
 
 createServer(async (request, response) => {
-  const { socket } = request;
   const conversation = await text(request);
   response.writeHead(200, { "Content-Type": "text/event-stream" });
   response.write("data: a\n\n");
   response.end();
   await setTimeout(50);
-  if (conversation && !socket.destroyed) writeFileSync(join(process.argv[2], conversation), "");
+  if (conversation) writeFileSync(join(process.argv[2], conversation), "");
 }).listen(Number(process.env.PORT), "127.0.0.1");
