@@ -7,6 +7,7 @@ import contextlib
 import contextvars
 import json
 import logging
+import traceback
 import types
 from collections import Counter
 
@@ -136,6 +137,44 @@ def test_the_different_failures_of_an_interval_are_limited(clock):
     for _ in range(2):
         assert sum(limit.allows(ValueError(), str(n)) for n in range(2 * most)) == most
         clock.now += 1
+
+
+def caught(function, *arguments):
+    try:
+        function(*arguments)
+    except OSError as error:
+        return error
+    raise AssertionError(function)
+
+
+def test_an_exception_that_is_raised_again_costs_no_more_each_time(clock, monkeypatch):
+    limit, stored, walk, read = failure_logs.FailureLimit(1), OSError(), traceback.walk_tb, []
+
+    def result():
+        raise stored
+
+    def counted(trace):
+        for entry in walk(trace):
+            read[-1] += 1
+            yield entry
+
+    monkeypatch.setattr(failure_logs, "traceback", types.SimpleNamespace(walk_tb=counted))
+    allowed = 0
+    for _ in range(500):
+        read.append(0)
+        allowed += limit.allows(caught(result))
+    assert (allowed, max(read)) == (1, read[100])
+
+
+@pytest.mark.parametrize(("layers", "recursions"), [(0, 0), (300, 0), (0, 100), (300, 100)])
+def test_bugs_that_differ_only_deep_in_the_stack_are_each_logged(clock, layers, recursions):
+    source = [f"def f{n}(*given): f{n + 1}(*given)" for n in range(layers)]
+    source += [f"def f{layers}(bug, depth):", f"  if depth: f{layers}(bug, depth - 1)"]
+    source += ["  if bug: raise OSError", "  raise OSError"]
+    exec("\n".join(source), code := {})
+    limit = failure_logs.FailureLimit(1)
+    allowed = [limit.allows(caught(code["f0"], bug, recursions)) for bug in (0, 1, 0, 1)]
+    assert allowed == [True, True, False, False]
 
 
 async def test_each_dropped_tell_and_reminder_is_counted_and_named(caplog, errors):

@@ -9,6 +9,7 @@ from typing import Final
 from parti import _limits as limits
 
 _LOGGED: Final = "_parti_logged"
+_REPEATED_LINES_MAX: Final = 128  # above what recursion and chains of middleware usually add
 
 
 class FailureLimit:
@@ -26,12 +27,23 @@ class FailureLimit:
             self._seen.clear()
         if was_logged(error) or len(self._seen) >= limits.FAILURES_LOGGED_MAX:
             return False
-        # The last line alone would not do: different bugs end in the same line of a library.
-        frames = traceback.walk_tb(error.__traceback__)
-        lines = frozenset((frame.f_code.co_filename, line) for frame, line in frames)
         count = len(self._seen)
-        self._seen.add((subject, type(error), lines))
+        self._seen.add((subject, type(error), _lines_of(error)))
         return len(self._seen) > count
+
+
+def _lines_of(error: BaseException) -> frozenset[tuple[str, int]]:
+    """Return the lines of code in an error's traceback, up to where it only repeats itself.
+
+    The last line alone would not do: different bugs end in the same line of a library. But each
+    raise of one exception lengthens its traceback, so reading all of it would cost ever more.
+    """
+    lines: set[tuple[str, int]] = set()
+    for count, (frame, line) in enumerate(traceback.walk_tb(error.__traceback__), 1):
+        lines.add((frame.f_code.co_filename, line))
+        if count - len(lines) > _REPEATED_LINES_MAX:
+            break
+    return frozenset(lines)
 
 
 def mark_logged(error: BaseException, *, logged: bool = True) -> None:
