@@ -19,9 +19,7 @@ data:
       {"Paused", "Suspended"},
       {"Stalled", "Degraded"},
       {"Reconciling", "Progressing"},
-      -- Operators before 0.6 write only the following ones.
       {"Degraded", "Degraded"},
-      {"Progressing", "Progressing"},
       {"Ready", "Healthy"},
     }
     for _, row in ipairs(order) do

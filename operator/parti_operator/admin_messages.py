@@ -113,7 +113,7 @@ def cluster_view(status: admin_pb2.Status, reply: admin_pb2.ListMembersReply) ->
             _member_seen(row, status.commit_index) for row in reply.members if not row.sender
         ),
         partitions=_partition_counts(status),
-        level=status.level or 1,  # old sidecars report no level
+        level=status.level,
     )
 
 

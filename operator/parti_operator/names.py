@@ -76,13 +76,11 @@ APP_PORT: Final = clusters.APP_PORT
 PEER_PORT: Final = clusters.PEER_PORT
 ADMIN_PORT: Final = clusters.ADMIN_PORT
 HTTP_PORT: Final = clusters.HTTP_PORT
-PEER_STREAM_PORT: Final = clusters.PEER_STREAM_PORT
 SIDECAR_PORTS: Final = clusters.SIDECAR_PORTS
 PEER_PORT_NAME: Final = "parti-peer"
 ADMIN_PORT_NAME: Final = "parti-admin"
 HTTP_PORT_NAME: Final = "parti-http"
-PEER_STREAM_PORT_NAME: Final = "parti-stream"
-SIDECAR_PORT_NAMES: Final = (PEER_PORT_NAME, ADMIN_PORT_NAME, HTTP_PORT_NAME, PEER_STREAM_PORT_NAME)
+SIDECAR_PORT_NAMES: Final = (PEER_PORT_NAME, ADMIN_PORT_NAME, HTTP_PORT_NAME)
 # These ports are reserved only with `spec.gateway` or `spec.entities`: applications may use them.
 GATEWAY_LINK_PORT: Final = clusters.GATEWAY_LINK_PORT
 GATEWAY_PORT: Final = clusters.GATEWAY_PORT

@@ -65,18 +65,9 @@ CASES = {
         {"parti_messages_failed_total{}": "0x15", "parti_messages_accepted_total{}": "0+99x15"},
     ),
     "PartiMessagesFailing with viewers who leave": (ended("handler_failed"), ended("cancelled")),
-    "PartiMessagesFailing with sidecars of 0.7, which count timeouts as cancelled": (
-        ended("cancelled") | {"parti_raft_leader_changes_total{}": "1x15"},
-        ended("cancelled")
-        | {"parti_raft_leader_changes_total{}": "1x15", "parti_raft_takeovers_total{}": "0x15"},
-    ),
     "PartiLeaderUnstable": (
         {"parti_raft_takeovers_total{}": "0x12 1 2 3"},
         {"parti_raft_takeovers_total{}": "0x13 1 2", "parti_raft_leader_changes_total{}": "0+1x15"},
-    ),
-    "PartiLeaderUnstable with sidecars of 0.7": (
-        {"parti_raft_leader_changes_total{}": "0x12 2 4 5"},
-        {"parti_raft_leader_changes_total{}": "0x14 2"},
     ),
     "PartiLeaderUnstable without takeovers, but not for a pod that has left": (
         {"parti_raft_takeovers_total{}": "0x15", "parti_raft_leader_changes_total{}": "0+2x15"},
@@ -114,16 +105,6 @@ CASES = {
     ),
     "PartiRequestsFailing": (responses("500"), responses("404")),
     "PartiRequestsFailing with gRPC": (responses("UNAVAILABLE"), responses("NOT_FOUND")),
-    "PartiRequestsFailing with sidecars of 0.3": (
-        {
-            'parti_gateway_requests_total{outcome="answered"}': "0+90x15",
-            'parti_gateway_requests_total{outcome="unavailable"}': "0+10x15",
-        },
-        {
-            'parti_gateway_requests_total{outcome="answered"}': "0+90x15",
-            'parti_gateway_requests_total{outcome="no_route"}': "0+10x15",
-        },
-    ),
 }
 
 # For each alert: the counter of failures, and the counter that it is compared with.

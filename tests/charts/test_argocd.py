@@ -40,8 +40,8 @@ def test_a_missing_or_outdated_status_is_progressing():
     assert health(status["observedGeneration"] + 1, status=status).startswith("Progressing")
 
 
-def test_the_status_of_an_older_operator_is_judged_by_degraded():
-    status = plan(quiet(sidecars=sidecars(pod2=NO_DATABASE)), NOW_MS).status
-    older = [row for row in status["conditions"] if row["type"] not in ("Reconciling", "Stalled")]
-    said = health(status["observedGeneration"], status={**status, "conditions": older})
-    assert said.startswith("Degraded DatabaseUnavailable")
+def test_a_cause_that_holds_up_no_pipeline_is_still_degraded():
+    status = plan(quiet(), NOW_MS).status
+    frozen = {"type": "Degraded", "status": "True", "reason": "WorkerFrozen"}
+    said = health(status["observedGeneration"], status={**status, "conditions": [frozen]})
+    assert said.startswith("Degraded WorkerFrozen")

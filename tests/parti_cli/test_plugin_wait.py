@@ -11,7 +11,6 @@ from parti_cli.errors import CliError
 from parti_cli.kube import rollout
 from parti_cli.kube.kubectl import PARTI_CLUSTERS, Kubectl
 from parti_cli.plugin import plugin
-from parti_operator.plan.model.rollout_order import slot_of
 
 STABLE = {
     "Ready": ("True", "Serving"),
@@ -111,9 +110,8 @@ def test_wait_outlasts_each_incomplete_state(wait, before, shown):
         upgrading(),
         upgrading(cluster="old", pinned="old"),
         upgrading(cluster="old", operator=None),
-        upgrading(cluster="old", waits_for=slot_of(("shop", "orders"), {}, []).waits_for),
     ],
-    ids=["upgraded", "pinned image", "operator not readable", "rollouts disabled"],
+    ids=["upgraded", "pinned image", "operator not readable"],
 )
 def test_an_upgrade_that_is_not_coming_is_not_awaited(wait, state):
     result, polls = wait(state)

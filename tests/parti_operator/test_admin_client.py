@@ -120,7 +120,7 @@ def _status(member_id: int, role: str = "follower", term: int = 4, **more: Any) 
         partitions=64,
         partitions_free=4,
         partitions_revoking=2,
-        version="0.1.0",
+        version="0.14.0",
         policy=_policy_message(),
         **more,
     )
@@ -174,7 +174,7 @@ async def test_the_leaders_address_goes_to_the_sidecars_that_take_one_and_lack_i
     fixture, leader, peer = _Fixture(), _Admin(_status(7, "leader")), "127.0.0.1:6101"
     leader.members = _members()
     leader.members.members[0].address = "orders-0.orders-peers:6101"
-    has = ("", "", "127.0.0.2:6101", peer, None)  # the last is a sidecar of 0.11
+    has = ("", "", "127.0.0.2:6101", peer, None)  # the last is a sidecar that reports none
     others = [_Admin(admin_pb2.Status(state="joining", suggested_peer=each)) for each in has]
     others[0].lost = Failure(Reason.OVERLOADED)
     async with _serving(leader, *others) as addresses:

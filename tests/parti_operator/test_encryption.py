@@ -40,8 +40,7 @@ from tests.parti_operator.encryption_helpers import (
     user_secret,
 )
 from tests.parti_operator.memory_kube import Call
-from tests.parti_operator.rig import OperatorRun
-from tests.parti_operator.tls_harness import CA, RELEASED_IMAGE, TlsRig
+from tests.parti_operator.tls_harness import CA, TlsRig
 
 
 @pytest.mark.slow
@@ -62,14 +61,13 @@ def test_a_new_cluster_is_encrypted_from_the_start() -> None:
     rig.play(script)
 
 
-async def released(rig: TlsRig) -> OperatorRun:
-    """Create a cluster whose sidecars have no TLS support, and stop its operator."""
-    run = await rig.operator(image=RELEASED_IMAGE)
+async def in_plaintext(rig: TlsRig) -> None:
+    """Create a cluster without TLS, stop its operator, and ask for the default."""
+    run = await rig.operator()
     rig.create(tls={"enabled": False})
     await rig.until(lambda: rig.is_settled(3), "made")
     await run.end()
     rig.change(tls=None)
-    return run
 
 
 ACTIONS = ("WriteCertificate", "ApplyChild", "EvictPod")
@@ -89,18 +87,10 @@ def test_tls_is_enabled_and_disabled_with_the_operator_killed_in_each_step(
         await run.end()
 
     async def script() -> None:
-        await released(rig)
+        await in_plaintext(rig)
         for action in (*ACTIONS, *ACTIONS):
             for times in (1, 2):
                 await until_killed(times, action)
-        run = await rig.operator()
-        await rig.until(lambda: rig.condition()[1] == "WaitsForLevel", "ready for it")
-        await asyncio.sleep(200)
-        assert rig.harness.modes == ["", "accept"]  # a rollback to 0.1 is still possible
-        await run.end()
-        rig.raft().level = 2
-        for times in (1, 1):
-            await until_killed(times, "ApplyChild")
         run = await rig.operator()
         await settled(rig)
         assert rig.harness.modes == ["", "accept", "prefer", "require"]
@@ -414,7 +404,7 @@ def test_a_pinned_image_needs_tls_enabled_explicitly() -> None:
         await settled(rig, 1_000)
         assert rig.harness.modes == ["", "accept", "prefer", "require"]
         assert rig.harness.apart == []
-        rig.change(sidecar={"image": RELEASED_IMAGE}, tls=None)
+        rig.change(tls={"enabled": False})
         await rig.until(lambda: rig.harness.modes[-1] == "" and rig.is_settled(3), "back", 1_000)
         assert rig.harness.apart == []
 

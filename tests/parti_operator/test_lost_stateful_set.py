@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from unittest.mock import patch
 
 import pytest
 
@@ -12,17 +11,16 @@ from parti_operator.children import sidecar_image
 from parti_operator.kube.api import POD
 from tests.parti_operator.defaults import NEW_IMAGE, PINNED_IMAGE
 from tests.parti_operator.encryption_helpers import begun, delete, orphan, uids
-from tests.parti_operator.tls_harness import RELEASED_IMAGE, TlsRig
+from tests.parti_operator.tls_harness import TlsRig
 
 
 def images(rig: TlsRig) -> set[str]:
     return {sidecar_image(pod) for pod in rig.kube.all(POD)}
 
 
-async def begun_as_released(rig: TlsRig) -> None:
-    with patch.object(rig, "encryption", return_value=(None, rig.asked)):
-        run = await rig.operator(image=RELEASED_IMAGE)
-    rig.create()
+async def begun_in_plaintext(rig: TlsRig) -> None:
+    run = await rig.operator()
+    rig.create(tls={"enabled": False})
     await rig.until(lambda: rig.is_settled(3), "ready")
     await run.end()
 
@@ -36,7 +34,7 @@ def test_the_sidecar_image_stays_until_the_cluster_gets_a_slot(
     rig = TlsRig()
 
     async def script() -> None:
-        await ((await begun(rig)).end() if encrypted else begun_as_released(rig))
+        await ((await begun(rig)).end() if encrypted else begun_in_plaintext(rig))
         pods, former, rig.rolls_max = uids(rig), images(rig), 0
         damage(rig)
         run = await rig.operator(image=NEW_IMAGE)
@@ -58,7 +56,7 @@ def test_an_image_that_the_spec_names_does_not_wait() -> None:
     rig = TlsRig()
 
     async def script() -> None:
-        await begun_as_released(rig)
+        await begun_in_plaintext(rig)
         rig.rolls_max = 0
         delete(rig)
         rig.change(sidecar={"image": PINNED_IMAGE})

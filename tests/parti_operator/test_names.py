@@ -73,7 +73,6 @@ def test_port_names_fit_and_ports_are_distinct() -> None:
         names.PEER_PORT_NAME,
         names.ADMIN_PORT_NAME,
         names.HTTP_PORT_NAME,
-        names.PEER_STREAM_PORT_NAME,
     )
     assert len(set(ports)) == len(ports)
     assert all(len(name) <= 15 for name in ports)  # the limit for a container port's name

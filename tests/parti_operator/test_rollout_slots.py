@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
+from importlib import import_module
 from typing import Any
 from unittest.mock import patch
 
 import pytest
 
 from parti_operator import names
-from parti_operator.children import children, sidecar_image
+from parti_operator.children import sidecar_image
 from parti_operator.kube.api import (
+    CONFIG_MAP,
     EVENT,
     PARTI_CLUSTER,
     POD,
@@ -23,20 +25,19 @@ from parti_operator.kube.api import (
 )
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.plan.model.rollout_order import NOT_IN_ROLLOUT, RolloutState
-from parti_operator.plan.rollout import release
 from parti_operator.reconcile.fleet import Fleet
-from parti_operator.spec import parse
 from tests.parti_operator.defaults import NEW_IMAGE, PINNED_IMAGE, SIDECAR_IMAGE
 from tests.parti_operator.memory_kube import Call
 from tests.parti_operator.memory_sidecars import Process
 from tests.parti_operator.rig import OperatorRun, Rig
 
+config_map_module = import_module("parti_operator.children.config_map")
 PINNED, CANARY = ("c02", "c05", "c11"), "c03"
 QUICK = {"timeouts": {"failure": "20s"}}  # a roll without progress stalls after this
 
 
 class Upgrade:
-    """Sets up clusters as parti 0.1 left them, and records the order in which they are rolled."""
+    """Sets up clusters, and records the order in which they are rolled."""
 
     def __init__(self, clusters: int = 5) -> None:
         self.rig = Rig()
@@ -49,9 +50,7 @@ class Upgrade:
 
     def play(self, script: Callable[[], Awaitable[None]]) -> None:
         async def main() -> None:
-            later = ("with_additions", "with_anti_affinity")
-            with patch.multiple(release, **dict.fromkeys(later, lambda _, template: template)):
-                await self._prepare()  # with the pods of an earlier release
+            await self._prepare()
             self.rig.kube.on_write.append(self._see)
             await script()
 
@@ -67,7 +66,6 @@ class Upgrade:
         await self.rig.until(lambda: self.settled(*self.names), "ready")
         await run.end()
         for name in self.names:
-            _write_as_released(self.rig, name)
             self._former[name] = self.uids(name)
 
     def lose_workers(self, *clusters: str) -> None:
@@ -130,18 +128,6 @@ class Upgrade:
     def condition(self, name: str, kind: str = "UpToDate") -> tuple[str, str, str]:
         rows = self.rig.status(name)["conditions"]
         return next((r["status"], r["reason"], r["message"]) for r in rows if r["type"] == kind)
-
-
-def _write_as_released(rig: Rig, name: str) -> None:
-    """Rewrite a StatefulSet's annotations as parti 0.1 wrote them, without the template hashes."""
-    found = rig.kube.find(STATEFUL_SET, "shop", name)
-    assert found is not None
-    made = children(parse(rig.cluster(name), SIDECAR_IMAGE), replicas=3, claim_size="1Gi")[-1]
-    del made["spec"]["template"]["spec"]["affinity"]  # pods of 0.1 lack the default one
-    assert made["spec"]["template"] == found["spec"]["template"]
-    gone = dict.fromkeys(found["metadata"]["annotations"])
-    annotations = {**gone, **made["metadata"]["annotations"]}
-    rig.kube.edit(STATEFUL_SET, "shop", name, {"metadata": {"annotations": annotations}})
 
 
 @pytest.mark.slow
@@ -304,7 +290,7 @@ def test_rolls_max_zero_changes_no_pod() -> None:
         assert upgrade.order == []
         status, reason, text = upgrade.condition("c00")
         assert (status, reason) == ("False", "WaitsForTurn")
-        assert "rolls.max is 0" in text  # which the plugin of 0.7 reads
+        assert "rolls.max is 0" in text
         assert upgrade.rig.status("c00")["rolloutsDisabled"]
         assert upgrade.condition("c02")[0] == "True"
         await run.end()
@@ -372,3 +358,33 @@ def test_a_release_that_changes_more_than_the_image_waits_as_well(
 def _period(pod: Object) -> int:
     period: int = pod["spec"]["initContainers"][0]["livenessProbe"]["periodSeconds"]
     return period
+
+
+@pytest.mark.slow
+def test_a_release_that_changes_all_pods_rolls_a_pinned_image_once_in_its_slot() -> None:
+    """The operator before it gives the pods another port and another key in their settings."""
+    rig, pods = Rig(), set()
+    text = config_map_module.shared_settings
+
+    async def script() -> None:
+        with (
+            patch.object(names, "PEER_PORT_NAME", "former"),
+            patch.object(config_map_module, "shared_settings", lambda x: text(x) | {"former": 1}),
+        ):
+            run = await rig.operator()
+            rig.create(sidecar={"image": PINNED_IMAGE})
+            await rig.until(lambda: rig.is_settled(3), "ready")
+            await run.end()
+        rig.kube.on_write.append(lambda kind, x, _: kind == POD and pods.add(x["metadata"]["uid"]))
+        mounted, rig.rolls_max = rig.kube.find(CONFIG_MAP, "shop", "orders-sidecar"), 0
+        run = await rig.operator()
+        await asyncio.sleep(100)
+        assert (pods, rig.kube.find(CONFIG_MAP, "shop", "orders-sidecar")) == (set(), mounted)
+        await run.end()
+        rig.rolls_max = 1
+        await rig.operator()
+        await asyncio.sleep(200)
+        assert (len(pods), rig.is_settled(3), rig.harness.partitions_lost) == (6, True, 0)
+        assert "former" not in str(rig.kube.all(POD))
+
+    rig.play(script)

@@ -28,7 +28,6 @@ from tests.parti_operator.rig import Rig, wall_ms
 
 CA = "parti-operator-ca"
 KUBELET_STEPS_MAX = 300  # a minute
-RELEASED_IMAGE = "example/parti-sidecar:0.1"  # an image without TLS support
 Files = tuple[bytes, bytes, str]  # tls.crt, ca.crt, mode
 
 
@@ -82,7 +81,7 @@ class TlsHarness(MemoryHarness):
 
     def _files_of(self, pod: Object) -> Files | None:
         namespace = pod["metadata"]["namespace"]
-        if not sources_of(pod) or pod["spec"]["initContainers"][0]["image"] == RELEASED_IMAGE:
+        if not sources_of(pod):
             return None
         secret_name, map_name = sources_of(pod)
         secret = self.kube.find(SECRET, namespace, secret_name)

@@ -56,15 +56,10 @@ parti-clusters:
       summary: "{{ $labels.namespace }}/{{ $labels.pod }} serves without a lease"
       description: Mode Available is at work, so a partition may have two owners. Something has cut the pod off from the majority.
   - alert: PartiMessagesFailing
-    # Sidecars up to 0.7, which count no takeovers, also count some timeouts as cancelled.
     expr: >-
-      sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason!="cancelled"}[5m])
-      or rate(parti_messages_failed_total[5m]) and on (namespace, parti_dev_cluster, pod)
-      (rate(parti_raft_leader_changes_total[5m]) unless on (namespace, parti_dev_cluster, pod) rate(parti_raft_takeovers_total[5m])))
+      sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason!="cancelled"}[5m]))
       / sum by (namespace, parti_dev_cluster) (rate(parti_messages_accepted_total[5m])) > 0.01
-      and sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason!="cancelled"}[2m])
-      or rate(parti_messages_failed_total[2m]) and on (namespace, parti_dev_cluster, pod)
-      (rate(parti_raft_leader_changes_total[5m]) unless on (namespace, parti_dev_cluster, pod) rate(parti_raft_takeovers_total[5m])))
+      and sum by (namespace, parti_dev_cluster) (rate(parti_messages_failed_total{reason!="cancelled"}[2m]))
       / sum by (namespace, parti_dev_cluster) (rate(parti_messages_accepted_total[2m])) > 0.01
     for: 5m
     labels: {severity: critical}
@@ -118,16 +113,11 @@ parti-clusters:
       summary: "A call keeps killing the application of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }}"
       description: The application died more than once during the same call, reminder or tell. Each death interrupts all calls of its pod.
   - alert: PartiRequestsFailing
-    # The part after `or` serves sidecars of 0.3, which do not count status codes.
     expr: >-
       sum by (namespace, parti_dev_cluster) (rate(parti_gateway_responses_total{code=~"5..|UNKNOWN|INTERNAL|UNAVAILABLE|DATA_LOSS"}[5m]))
       / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_responses_total[5m])) > 0.01
       and sum by (namespace, parti_dev_cluster) (rate(parti_gateway_responses_total{code=~"5..|UNKNOWN|INTERNAL|UNAVAILABLE|DATA_LOSS"}[2m]))
       / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_responses_total[2m])) > 0.01
-      or sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total{outcome=~"lost|unavailable"}[5m]))
-      / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total[5m])) > 0.01
-      and sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total{outcome=~"lost|unavailable"}[2m]))
-      / sum by (namespace, parti_dev_cluster) (rate(parti_gateway_requests_total[2m])) > 0.01
     for: 5m
     labels: {severity: critical}
     annotations:
@@ -161,12 +151,10 @@ parti-clusters:
       summary: "Feed {{ $labels.feed }} of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} stands still in {{ $value }} partitions"
       description: Their records wait at the broker, which deletes them when its retention ends.
   - alert: PartiLeaderUnstable
-    # Every roll changes the leader too, but sidecars up to 0.7 do not count takeovers separately.
+    # Every roll changes the leader too, so changes without a takeover have a higher limit.
     expr: >-
       sum by (namespace, parti_dev_cluster) (increase(parti_raft_takeovers_total[30m])) > 2.5
       or max by (namespace, parti_dev_cluster) (increase(parti_raft_leader_changes_total[30m])) > 20
-      or max by (namespace, parti_dev_cluster) (increase(parti_raft_leader_changes_total[30m])
-      unless on (namespace, parti_dev_cluster, pod) increase(parti_raft_takeovers_total[30m])) > 4
     labels: {severity: warning}
     annotations:
       summary: "The leader of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} changes again and again"

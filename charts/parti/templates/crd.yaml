@@ -1214,7 +1214,7 @@ spec:
                               - rule: >-
                                   !(self in ['PARTI_CONFIG', 'PARTI_DATA_DIR', 'PARTI_NAME', 'PARTI_APP_ADDRESS',
                                   'PARTI_APP_SOCKET', 'PARTI_PEER_ADDRESS', 'PARTI_ADVERTISE_ADDRESS',
-                                  'PARTI_ADMIN_ADDRESS', 'PARTI_HTTP_ADDRESS', 'PARTI_PEER_STREAM_ADDRESS',
+                                  'PARTI_ADMIN_ADDRESS', 'PARTI_HTTP_ADDRESS',
                                   'PARTI_BOOTSTRAP', 'PARTI_CLUSTER_ID', 'PARTI_JOIN', 'PARTI_ROLE',
                                   'PARTI_PARTITIONS', 'PARTI_VOTERS_MAX', 'PARTI_LEASE_TTL_MS', 'PARTI_MODE',
                                   'PARTI_AVAILABLE_FOR_MS', 'PARTI_DRAIN_MS', 'PARTI_HANDOVER_MS',

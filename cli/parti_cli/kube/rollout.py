@@ -23,7 +23,6 @@ __all__ = ["wait_for_rollout"]
 POLL_S = 1.0
 _REVISION_LABEL = "controller-revision-hash"
 _IMAGE_VARIABLE = "PARTI_OPERATOR_SIDECAR_IMAGE"
-_NO_ROLLOUTS = "rolls.max is 0"  # operators up to 0.7 report this only in the message of UpToDate
 
 
 def wait_for_rollout(kubectl: Kubectl, name: str, timeout_s: float) -> None:
@@ -67,7 +66,7 @@ def _pending_upgrade(
     if status.get("rolloutsDisabled"):
         return ""
     if up_to_date is not None and up_to_date["status"] == "False":
-        return "" if _NO_ROLLOUTS in up_to_date.get("message", "") else _described(up_to_date)
+        return _described(up_to_date)
     present = status.get("template", {}).get("sidecarImage")
     if not present or cluster["spec"].get("sidecar", {}).get("image"):
         return ""

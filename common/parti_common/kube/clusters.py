@@ -6,6 +6,7 @@ Changing a label or a port breaks existing clusters.
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 GROUP: Final = "parti.dev"
@@ -41,12 +42,23 @@ APP_PORT: Final = 5100
 PEER_PORT: Final = 5101
 ADMIN_PORT: Final = 5102
 HTTP_PORT: Final = 5103
-PEER_STREAM_PORT: Final = 5104
-SIDECAR_PORTS: Final = (APP_PORT, PEER_PORT, ADMIN_PORT, HTTP_PORT, PEER_STREAM_PORT)
+RESERVED_PORT: Final = 5104  # sidecars of 0.14 listen on it, and their image may be pinned
+SIDECAR_PORTS: Final = (APP_PORT, PEER_PORT, ADMIN_PORT, HTTP_PORT, RESERVED_PORT)
 GATEWAY_LINK_PORT: Final = 5105
 GATEWAY_PORT: Final = 5106
 HOST_PORT: Final = 5107
 GATEWAY_SERVICE_PORT: Final = 80
+
+# The oldest release whose sidecars the operator manages, and the newest level that they read.
+OLDEST_RELEASE: Final = (0, 14)
+OLDEST_RELEASE_LEVEL: Final = 5
+_VERSION: Final = re.compile(r"v?(0)\.(\d{1,9})\b.*")
+
+
+def release_of(version: str) -> tuple[int, ...]:
+    """Return the major and minor number of one of parti's versions; () for any other text."""
+    found = _VERSION.fullmatch(version)
+    return (int(found[1]), int(found[2])) if found else ()
 
 
 def standard_labels(cluster: str, component: str) -> dict[str, str]:

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from parti_operator.children.additions import with_additions
 from parti_operator.children.admission import must_be_written, spec_hash
 from parti_operator.children.admitted import admitted, body_hash, metadata_hash
-from parti_operator.children.anti_affinity import has_default_spread, with_anti_affinity
+from parti_operator.children.anti_affinity import has_default_spread
 from parti_operator.children.backups import CRON_JOB_KIND, backup_job, restore_mark
 from parti_operator.children.comparing import differs
 from parti_operator.children.config_map import config_hash, config_map, config_text, grace_period_s
@@ -26,7 +25,6 @@ from parti_operator.children.release_marks import (
 )
 from parti_operator.children.services import client_service, headless_service
 from parti_operator.children.stateful_set import stateful_set, strategy_patch, with_fallback
-from parti_operator.children.stop_hooks import with_drain_source
 from parti_operator.children.tls_files import (
     mode_config_map,
     tls_secret_of,
@@ -69,9 +67,6 @@ __all__ = [
     "template_hash",
     "tls_secret_of",
     "tls_secret_of_pod",
-    "with_additions",
-    "with_anti_affinity",
-    "with_drain_source",
     "with_fallback",
     "with_pods",
     "with_template_of_job",

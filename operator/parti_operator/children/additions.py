@@ -1,8 +1,4 @@
-"""Add the parts of a pod that clusters with an older pinned image do not get. Pure.
-
-See `plan.rollout.release`. The operator's default image may be an old one too, so every part here
-is harmless to a sidecar or host that does not know it.
-"""
+"""Add a pod's default container, its readiness path and the file of its database's URL. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +13,7 @@ _URL_FILE = "url"
 
 
 def with_additions(cluster: ClusterSpec, template: dict[str, Any]) -> dict[str, Any]:
-    """Complete and return a template that `pod_template` has built for this cluster."""
+    """Complete and return a template that already has the sidecar and the host."""
     pod = template["spec"]
     own = {container["name"]: container for container in pod["initContainers"]}
     main = pod["containers"][0]["name"] if cluster.server is None else cluster.server.container

@@ -6,10 +6,10 @@ the replicated policy, which is set through the admin API.
 
 A ConfigMap's content never changes: a sidecar that restarts during a rolling update, before its pod
 is replaced, must read its old settings. New settings go into a new ConfigMap named after their
-hash. Only a cluster's first ConfigMap has the plain name, which pods of parti 0.1 mount.
+hash. Only a cluster's first ConfigMap has the plain name, which existing pods may mount.
 
-**Never add a key here.** The image may be an old one, and a sidecar rejects unknown keys. Pass new
-settings as `PARTI_*` variables, which older sidecars ignore.
+**Never add a key here.** The image may be that of the last release, and a sidecar rejects unknown
+keys. Pass new settings as `PARTI_*` variables, which it ignores.
 """
 
 from __future__ import annotations
@@ -77,7 +77,6 @@ def shared_settings(cluster: ClusterSpec) -> dict[str, Any]:
         "data_dir": names.DATA_DIRECTORY,
         "app_address": names.APP_ADDRESS,
         "peer_address": f"0.0.0.0:{names.PEER_PORT}",
-        "peer_stream_address": f"0.0.0.0:{names.PEER_STREAM_PORT}",
         "admin_address": f"0.0.0.0:{names.ADMIN_PORT}",
         "http_address": f"0.0.0.0:{names.HTTP_PORT}",
         "join": _join(cluster.ref),

@@ -59,7 +59,7 @@ def missing_exclusions(cluster: ClusterSpec, given: Mapping[str, str]) -> dict[s
 
 def _bypassing_ports(cluster: ClusterSpec) -> tuple[list[int], list[int]]:
     """Return the inbound and the outbound ports to exclude. The gateway's clients use the mesh."""
-    outbound = [names.PEER_PORT, names.ADMIN_PORT, names.PEER_STREAM_PORT]
+    outbound = [names.PEER_PORT, names.ADMIN_PORT]
     if cluster.gateway is not None:
         outbound.append(names.GATEWAY_LINK_PORT)
     probed = [names.HTTP_PORT] if cluster.entities is None else [names.HTTP_PORT, names.HOST_PORT]
@@ -67,7 +67,7 @@ def _bypassing_ports(cluster: ClusterSpec) -> tuple[list[int], list[int]]:
 
 
 def _is_listed(port: int, entries: list[str]) -> bool:
-    """Return whether an entry is this port, or a range such as Linkerd's `5101-5104` with it."""
+    """Return whether an entry is this port, or a range such as Linkerd's `5101-5103` with it."""
     bounds = ([bound.strip() for bound in entry.split("-")] for entry in entries)
     numeric = (each for each in bounds if all(bound.isdecimal() for bound in each))
     return any(int(each[0]) <= port <= int(each[-1]) for each in numeric)

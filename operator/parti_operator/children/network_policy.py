@@ -39,7 +39,7 @@ def network_policy(
     if cluster.backup is not None:
         admins.append({"podSelector": {"matchLabels": {names.BACKUP_LABEL: cluster.ref.name}}})
     links = closed & {names.GATEWAY_LINK_PORT}
-    peer_ports = [names.PEER_PORT, names.PEER_STREAM_PORT, *links]
+    peer_ports = [names.PEER_PORT, *links]
     application = [*_declared_ports(cluster, derived), *_all_other_ports(closed)]
     open_rules: list[dict[str, Any]] = [{"ports": [_tcp(names.HTTP_PORT), *application]}]
     if cluster.application_peers is not None:

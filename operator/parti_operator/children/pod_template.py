@@ -10,6 +10,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator import names
+from parti_operator.children.additions import with_additions
+from parti_operator.children.anti_affinity import with_anti_affinity
 from parti_operator.children.backups import add_restore
 from parti_operator.children.common import labels
 from parti_operator.children.config_map import config_hash, grace_period_s
@@ -25,6 +27,7 @@ from parti_operator.children.stop_hooks import (
     add_service_pause,
     default_hook,
     let_hooks_begin_drain,
+    with_drain_source,
 )
 from parti_operator.children.tls_files import tls_volume, with_tls
 from parti_operator.spec import ClusterSpec, TopologySpread
@@ -33,24 +36,22 @@ _SPREAD_KEYS = ("topology.kubernetes.io/zone", "kubernetes.io/hostname")
 
 
 def pod_template(
-    cluster: ClusterSpec, config_map: str = "", tls_secret: str = "", *, pauses: bool = False
+    cluster: ClusterSpec, config_map: str = "", tls_secret: str = ""
 ) -> dict[str, Any]:
     """Return the template of all pods, which does not depend on the replica count.
 
     `config_map` names the settings to mount (default: the first ConfigMap). `tls_secret` names the
-    members' certificate, or is "" without TLS. `pauses` adds the hooks of `stop_hooks`.
+    members' certificate, or is "" without TLS.
     """
     template: dict[str, Any] = _without_nulls(cluster.template)
     template["metadata"] = _metadata(cluster, template.get("metadata", {}))
     pod = template["spec"]
     # Add the Service's preStop hook first, because it also does the work of an HTTP worker's hook.
-    if pauses:
-        add_service_pause(cluster, pod)
+    add_service_pause(cluster, pod)
     for container in pod["containers"]:
         _connect(cluster, container)
     sidecar = sidecar_container(cluster)
-    if pauses:
-        let_hooks_begin_drain(cluster, pod, sidecar)
+    let_hooks_begin_drain(cluster, pod, sidecar)
     own_volumes = _volumes(cluster, config_map)
     if tls_secret:
         sidecar = with_tls(sidecar)
@@ -65,7 +66,7 @@ def pod_template(
     _fill_in(cluster, pod)
     if cluster.restore is not None:
         add_restore(template, cluster.restore)
-    return template
+    return with_anti_affinity(cluster, with_drain_source(with_additions(cluster, template)))
 
 
 def _without_nulls(value: Any) -> Any:

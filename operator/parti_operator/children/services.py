@@ -35,10 +35,7 @@ def headless_service(cluster: ClusterSpec) -> dict[str, Any]:
                 "clusterIP": "None",
                 "publishNotReadyAddresses": True,
                 "selector": names.selector_labels(cluster.ref.name),
-                "ports": [
-                    _sidecar_port(names.PEER_PORT_NAME, names.PEER_PORT),
-                    _sidecar_port(names.PEER_STREAM_PORT_NAME, names.PEER_STREAM_PORT),
-                ],
+                "ports": [_sidecar_port(names.PEER_PORT_NAME, names.PEER_PORT)],
             }
         },
     )

@@ -17,6 +17,7 @@ from parti_common.kube import clusters
 from parti_operator import names
 from parti_operator.spec import ClusterSpec
 from parti_operator.spec.settings import derived_settings
+from parti_operator.spec.sidecar_resources import filled
 
 USER_ID = clusters.USER_ID
 _STARTUP_PERIOD_S = 1
@@ -50,7 +51,7 @@ def sidecar_container(cluster: ClusterSpec) -> dict[str, Any]:
             *sidecar.mounts,
         ],
         "securityContext": restricted_security(),
-        "resources": dict(sidecar.resources),
+        "resources": filled(sidecar.resources),
     }
 
 
@@ -85,7 +86,6 @@ def _ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
         names.PEER_PORT_NAME: names.PEER_PORT,
         names.ADMIN_PORT_NAME: names.ADMIN_PORT,
         names.HTTP_PORT_NAME: names.HTTP_PORT,
-        names.PEER_STREAM_PORT_NAME: names.PEER_STREAM_PORT,
     }
     if cluster.gateway is not None:
         ports[names.GATEWAY_LINK_PORT_NAME] = names.GATEWAY_LINK_PORT

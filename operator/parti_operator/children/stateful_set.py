@@ -18,7 +18,6 @@ from collections.abc import Mapping
 from typing import Any
 
 from parti_operator import names
-from parti_operator.children.anti_affinity import with_anti_affinity
 from parti_operator.children.common import child
 from parti_operator.children.common_metadata import with_record
 from parti_operator.children.pod_template import pod_template
@@ -44,7 +43,7 @@ def stateful_set(
         "podManagementPolicy": "Parallel",
         "updateStrategy": {"type": "OnDelete"},
         "selector": {"matchLabels": names.selector_labels(cluster.ref.name)},
-        "template": with_anti_affinity(cluster, pod_template(cluster, config_map)),
+        "template": pod_template(cluster, config_map),
     }
     data = _claim_template(cluster, claim_size, claim_cluster_id or cluster.cluster_id)
     claims = [] if cluster.storage.ephemeral else [data]

@@ -5,7 +5,7 @@ hook delays the signal. It calls the sidecar, because an image may have no `slee
 Kubernetes 1.29 has no sleep action. A container with a hook of its own keeps that.
 
 The server's hook also begins the handover, because the sidecar's own hook has to start a process,
-which can take any time on a busy node. A sidecar before 0.4 ignores that request and only waits.
+which can take any time on a busy node.
 """
 
 from __future__ import annotations

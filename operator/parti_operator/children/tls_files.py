@@ -60,7 +60,7 @@ def tls_secret_of_pod(pod: Mapping[str, Any]) -> str:
 
 
 def with_tls(container: dict[str, Any]) -> dict[str, Any]:
-    """Return the sidecar's container with the TLS volume. Old sidecars ignore the variable."""
+    """Return the sidecar's container with the TLS volume."""
     variable = {"name": names.TLS_VARIABLE, "value": names.TLS_MOUNT}
     mount = {"name": names.TLS_VOLUME, "mountPath": names.TLS_MOUNT, "readOnly": True}
     return {

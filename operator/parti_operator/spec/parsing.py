@@ -93,7 +93,7 @@ def read_names(resource: Mapping[str, Any]) -> ChildNames:
 
 
 def read_tls(resource: Mapping[str, Any]) -> Tls:
-    """Return the settings in `spec.tls`, which the CRD of 0.1 does not have."""
+    """Return the settings in `spec.tls`."""
     spec = Section(resource, "").section("spec")
     given = spec.section("tls") if spec.has("tls") else Section({}, "spec.tls")
     return Tls(

@@ -44,7 +44,6 @@ RESERVED_VARIABLES = frozenset(
         "PARTI_NAME",
         "PARTI_PARTITIONS",
         "PARTI_PEER_ADDRESS",
-        "PARTI_PEER_STREAM_ADDRESS",
         "PARTI_REJOIN_AFTER_REMOVAL",
         "PARTI_REMOVAL_GRACE_MS",
         "PARTI_ROLE",
@@ -231,6 +230,17 @@ def _variables_are_distinct(cluster: ClusterSpec) -> list[Problem]:
     return found
 
 
+def _peer_server_is_builtin(cluster: ClusterSpec) -> list[Problem]:
+    """Reject the grpcio peer server of 0.14, whose port the pods and their policy do not open."""
+    text = "PARTI_PEER_SERVER is no longer supported: remove it"
+    return [
+        Problem(f"spec.sidecar.env[{at}].name", text)
+        for at, row in enumerate(cluster.sidecar.env)
+        if row.get("name") == "PARTI_PEER_SERVER"
+        and str(row.get("value")).strip().lower() != "builtin"
+    ]
+
+
 _RULES: tuple[Rule, ...] = (
     _name_fits,
     _names_are_apart,
@@ -248,6 +258,7 @@ _RULES: tuple[Rule, ...] = (
     _optional_parts_fit,
     _variables_are_free,
     _variables_are_distinct,
+    _peer_server_is_builtin,
 )
 
 

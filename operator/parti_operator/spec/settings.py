@@ -60,15 +60,13 @@ def unhealthy_after_ms(cluster: ClusterSpec) -> int:
 def derived_settings(cluster: ClusterSpec) -> dict[str, str]:
     """Return the variables that a long handover raises above their defaults, unless they are set.
 
-    Specs from before `timeouts.patience` keep their HTTP timeout, and with a pinned image also
-    their pods.
+    Only `timeouts.patience` raises the HTTP timeout.
     """
     derived, defaults = cluster.derived, derive_timeouts()
     has_patience = cluster.timeouts.patience_ms is not None
     given = {row.get("name") for row in cluster.sidecar.env} | dict(cluster.settings).keys()
     raised = {}
-    may_change_pods = has_patience or not cluster.sidecar.names_image
-    if may_change_pods and derived.parked_age_ms_max > defaults.parked_age_ms_max:
+    if derived.parked_age_ms_max > defaults.parked_age_ms_max:
         raised["PARTI_PARKED_AGE_MS_MAX"] = derived.parked_age_ms_max
     has_http_worker = has_patience and "PARTI_WORKER_URL" in given
     if has_http_worker and derived.worker_timeout_ms > defaults.worker_timeout_ms:

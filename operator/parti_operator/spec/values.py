@@ -261,7 +261,7 @@ class Restore:
 
     @property
     def is_known_to_0_3(self) -> bool:
-        """Whether it uses only the fields that the operator and the sidecar of 0.3 have."""
+        """Whether it uses only the fields of 0.3, whose hash existing StatefulSets carry."""
         return bool(self.claim) and not self.optional
 
     @property

@@ -22,7 +22,6 @@ from tests.kube.rehearsal.servers import GIT, INDEX, NPM, PASSWORD, REGISTRY, US
 from tests.kube.testbed import host, programs
 from tests.kube.testbed.commands import run
 from tests.manual.pages import blocks
-from tests.released.programs import RELEASES
 from tests.support.image_archives import write_image
 from tests.support.sdks import compile_typescript
 from tools.dist import ARCHITECTURE, ARCHITECTURES
@@ -125,7 +124,7 @@ def test_the_fork_passes_the_checks_that_a_renaming_can_affect(clone):
     outside(
         f"""make lint generated
         .venv/bin/python -m pytest -n 2 -m 'not (slow or process or external)' {paths}
-        .venv/bin/python -m pytest tests/surface/test_go.py -k worker/worker-{[*RELEASES][-1]}""",
+        .venv/bin/python -m pytest tests/surface/test_go.py -k go-worker/worker""",
         clone,
     )
 

@@ -93,7 +93,7 @@ def second_harness(
 
 @pytest.fixture
 def uncached_dns(cluster: Cluster) -> Iterator[None]:
-    """CoreDNS without its cache, since sidecars before 0.6 find a replaced pod only by its name."""
+    """CoreDNS without its cache, so that a replaced pod's name leads to it at once."""
     testbed = cluster.nodes()
     try:
         testbed.restart_dns(caches=False)

@@ -1,4 +1,4 @@
-"""Install the operator of a released version."""
+"""Install the operator of the last release."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from tests.kube.scenarios.fleet import Fleet
 from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scratch import contents, scratch_namespace
-from tests.released.programs import released_tree
+from tests.released.programs import LAST_RELEASE, released_tree
 
 
 @contextmanager
-def released_fleet(release, cluster, api, images, table, tmp_path_factory, *, watches_all=True):
-    """Yield a release's operator and two empty namespaces; any previous installation is removed."""
+def released_fleet(cluster, api, images, table, tmp_path_factory, *, watches_all=True):
+    """Yield the released operator and two empty namespaces, in place of any other installation."""
     testbed = cluster.nodes()  # skips unless on a testbed: never empty a user's cluster
     operator = Installation(cluster.kubectl, api, images)
     was_there = operator.is_there()
     operator.uninstall()
     with ExitStack() as stack:
-        source = stack.enter_context(released_tree(release))
-        former = parti_images.load_released(testbed, source, release)
+        source = stack.enter_context(released_tree(LAST_RELEASE))
+        former = parti_images.load_released(testbed, source)
         worlds = []
         for name in ("gateway", "entities"):
             kubectl = stack.enter_context(scratch_namespace(cluster.kubectl))

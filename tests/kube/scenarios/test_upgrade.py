@@ -1,33 +1,33 @@
 """Upgrade from the released chart and roll back, under load, as in docs/run/upgrades.md.
 
-One cluster pins its sidecar image, and one does not.
+One cluster pins the released sidecar image and runs without TLS. The other has the defaults.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
 
 import pytest
 
+from parti_common.kube.clusters import RESERVED_PORT
 from parti_operator import names
-from tests.kube import parti_images
 from tests.kube.clusters import Cluster
 from tests.kube.parti_images import Images
 from tests.kube.proxy import Reader
 from tests.kube.scenarios.encryption import STEPS_DEADLINE_S, encrypted, kill_operator, mode
 from tests.kube.scenarios.fleet import CHART, HELM_DEADLINE_S, Fleet, images_of
 from tests.kube.scenarios.harness import Document, Harness, is_ending
-from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import SIDECAR
+from tests.kube.scenarios.server_fleet import released_fleet
 from tests.kube.scenarios.table import Table
-from tests.kube.scratch import contents, scratch_namespace
 from tests.kube.testbed.api import condition
-from tests.released.programs import released_tree
+from tests.parti_operator.tls_harness import sources_of
+from tests.released.programs import LAST_VERSION
 
-ROLLED_DEADLINE_S = 420.0
+ROLLED_DEADLINE_S = 600.0  # for two clusters, one after the other
+PLAINTEXT = {"enabled": False}
 
-pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(1_800)]
 
 
 @pytest.fixture(scope="module")
@@ -39,68 +39,64 @@ def fleet(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[Fleet]:
     """The released operator with both clusters settled; any previous installation is removed."""
-    testbed = cluster.nodes()  # skips unless on a testbed: never empty a user's cluster
-    operator = Installation(cluster.kubectl, api, images)
-    was_there = operator.is_there()
-    operator.uninstall()
-    with ExitStack() as stack:
-        source = stack.enter_context(released_tree())
-        former = parti_images.load_released(testbed, source)
-        worlds = []
-        for name in ("pinned", "free"):
-            kubectl = stack.enter_context(scratch_namespace(cluster.kubectl))
-            notes = tmp_path_factory.mktemp(name)
-            worlds.append(Harness(cluster, kubectl, api, images, table, notes))
-        found = Fleet(cluster.kubeconfig, operator, former, *worlds)
-        chart = source / "charts" / "parti"
-        found.helm("install", "parti", chart, "--create-namespace", "--set=watch.all=true")
-        try:
-            found.pinned.apply(sidecar={"image": former})
-            found.free.apply()
-            for harness in worlds:
-                harness.wait_whole(HELM_DEADLINE_S)
-            yield found
-        finally:
-            for harness in worlds:
-                print(harness.said(), contents(harness.kubectl), sep="\n")  # noqa: T201
-            operator.uninstall()
-    if was_there:
-        operator.install()
+    with released_fleet(cluster, api, images, table, tmp_path_factory) as (found, *worlds):
+        found.pinned.apply(sidecar={"image": found.former}, tls=PLAINTEXT)
+        found.free.apply()
+        for harness in worlds:
+            harness.wait_whole(HELM_DEADLINE_S)
+        yield found
 
 
 def uids(harness: Harness) -> set[str]:
     return {pod["metadata"]["uid"] for pod in harness.pods()}
 
 
+def has_reached(fleet: Fleet, sidecar: str) -> bool:
+    """Return whether both clusters have the pods that the operator of this sidecar image makes."""
+    sidecars = (pod["spec"]["initContainers"][0] for pod in fleet.pinned.pods())
+    # Only the released operator declares the reserved port.
+    are_former = {
+        RESERVED_PORT in (port["containerPort"] for port in each["ports"]) for each in sidecars
+    }
+    return are_former == {sidecar == fleet.former} and images_of(fleet.free) == {sidecar}
+
+
+def wait_for_both(fleet: Fleet, sidecar: str) -> None:
+    fleet.free.wait("both rollouts", lambda: has_reached(fleet, sidecar), ROLLED_DEADLINE_S)
+    for harness in (fleet.pinned, fleet.free):
+        harness.wait_whole()
+        harness.wait("its slot", lambda h=harness: condition(h.resource(), "UpToDate") == "True")
+
+
 def bring_to(fleet: Fleet, sidecar: str) -> None:
-    """Upgrade or roll back until the unpinned cluster runs this sidecar image."""
+    """Upgrade or roll back, unless the unpinned cluster already runs this sidecar image."""
     if images_of(fleet.free) == {sidecar}:
         return
     if sidecar == fleet.former:
         fleet.helm("rollback", "parti")
     else:
         fleet.helm("upgrade", "parti", CHART, "--reuse-values")
-    fleet.free.wait("its sidecars", lambda: images_of(fleet.free) == {sidecar}, ROLLED_DEADLINE_S)
-    fleet.free.wait_whole()
+    wait_for_both(fleet, sidecar)
 
 
-def test_an_upgrade_rolls_only_clusters_without_a_pinned_image(
+def test_an_upgrade_rolls_each_cluster_once_and_keeps_a_pinned_image(
     fleet: Fleet, images: Images
 ) -> None:
     bring_to(fleet, fleet.former)
-    before = uids(fleet.pinned)
+    seen = uids(fleet.pinned)
+
+    def is_over() -> bool:
+        seen.update(uids(fleet.pinned))
+        return has_reached(fleet, images.sidecar)
+
     with (
-        fleet.pinned.scenario("helm upgrade: its image is named", graceful=True),
-        fleet.free.scenario("helm upgrade from 0.1", graceful=True),
+        fleet.pinned.scenario("helm upgrade: its image is named, without TLS", graceful=True),
+        fleet.free.scenario(f"helm upgrade from {LAST_VERSION}", graceful=True),
     ):
         fleet.helm("upgrade", "parti", CHART, "--reuse-values")
-        fleet.free.wait(
-            "new sidecars", lambda: images_of(fleet.free) == {images.sidecar}, ROLLED_DEADLINE_S
-        )
-    assert uids(fleet.pinned) == before
-    fleet.free.wait(
-        "the end of the rollout", lambda: condition(fleet.free.resource(), "UpToDate") == "True"
-    )
+        fleet.free.wait("both rollouts", is_over, ROLLED_DEADLINE_S)
+        wait_for_both(fleet, images.sidecar)
+    assert (len(seen | uids(fleet.pinned)), images_of(fleet.pinned)) == (6, {fleet.former})
 
 
 def test_a_sidecar_that_restarts_at_any_moment_of_a_roll_reads_its_own_settings(
@@ -116,7 +112,7 @@ def test_a_sidecar_that_restarts_at_any_moment_of_a_roll_reads_its_own_settings(
     harness = fleet.pinned
     before = uids(harness)
     with harness.scenario("settings changed, a sidecar restarted at each step", graceful=False):
-        harness.apply(sidecar={"image": fleet.former}, timeouts={"drain": "25s"})
+        harness.apply(sidecar={"image": fleet.former}, tls=PLAINTEXT, timeouts={"drain": "25s"})
         roll_with_restarts(harness, lambda: not before & uids(harness))
     assert images_of(harness) == {fleet.former}
     config_maps = {one["metadata"]["name"] for one in harness.kubectl.items("configmaps")}
@@ -127,50 +123,48 @@ def test_a_released_cluster_goes_to_tls_and_back_before_the_rollback(
     fleet: Fleet, images: Images
 ) -> None:
     bring_to(fleet, images.sidecar)
-    harness = fleet.free
+    harness = fleet.pinned
 
     def reach(step: str) -> None:
         harness.wait(f"mode {step}", lambda: mode(harness) == step, STEPS_DEADLINE_S)
         kill_operator(harness, fleet.operator)
 
-    with harness.scenario("made by 0.1: to TLS, operator killed in each step", graceful=True):
+    with harness.scenario("released sidecars: to TLS, operator killed in each step", graceful=True):
+        harness.change(tls={"enabled": True})
         reach("accept")
-        harness.apply(tls={"enabled": True})
         reach("prefer")
         reach("require")
         harness.wait("the end", lambda: encrypted(harness)[0] == "True", STEPS_DEADLINE_S)
     with harness.scenario("back to plain, operator killed in each step", graceful=True):
-        harness.apply(tls={"enabled": False})
+        harness.change(tls=PLAINTEXT)
         reach("prefer")
         reach("accept")
         harness.wait("the end", lambda: encrypted(harness)[1] == "Disabled", STEPS_DEADLINE_S)
+        harness.wait("its pods", lambda: not any(map(sources_of, harness.pods())), STEPS_DEADLINE_S)
 
 
 def test_a_rollback_brings_the_former_sidecars_back(fleet: Fleet, images: Images) -> None:
     bring_to(fleet, images.sidecar)
     with (
         fleet.pinned.scenario("helm rollback: its image is named", graceful=True),
-        fleet.free.scenario("helm rollback to 0.1", graceful=True),
+        fleet.free.scenario(f"helm rollback to {LAST_VERSION}", graceful=True),
     ):
         fleet.helm("rollback", "parti")
-        fleet.free.wait(
-            "former sidecars", lambda: images_of(fleet.free) == {fleet.former}, ROLLED_DEADLINE_S
-        )
+        wait_for_both(fleet, fleet.former)
 
 
-@pytest.mark.usefixtures("uncached_dns")
 def test_no_message_fails_in_an_upgrade_with_a_sidecar_restarted_at_each_step(
     fleet: Fleet, images: Images
 ) -> None:
     bring_to(fleet, fleet.former)
-    harness, pinned = fleet.free, uids(fleet.pinned)
+    harness = fleet.free
     with harness.scenario("helm upgrade, a sidecar restarted at each step", graceful=True):
         fleet.helm("upgrade", "parti", CHART, "--reuse-values")
         roll_with_restarts(harness, lambda: images_of(harness) == {images.sidecar})
+        wait_for_both(fleet, images.sidecar)
     with harness.scenario("helm rollback after it", graceful=True):
         fleet.helm("rollback", "parti")
-        harness.wait("former ones", lambda: images_of(harness) == {fleet.former}, ROLLED_DEADLINE_S)
-    assert uids(fleet.pinned) == pinned
+        wait_for_both(fleet, fleet.former)
 
 
 def roll_with_restarts(harness: Harness, is_rolled: Callable[[], bool]) -> None:

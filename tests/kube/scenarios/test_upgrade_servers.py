@@ -1,4 +1,4 @@
-"""Clusters of 0.3 with a gateway and with entities are upgraded by Helm, under load.
+"""Released clusters with a gateway, and with entities and a host, are upgraded under load.
 
 The gateway has clients of its Service, and clients behind a real Traefik.
 """
@@ -21,15 +21,13 @@ from tests.kube.scenarios.fleet import CHART, images_of
 from tests.kube.scenarios.objects import NAME, container
 from tests.kube.scenarios.server_fleet import released_fleet
 from tests.kube.scenarios.traefik import ADDRESS, ingress, running_traefik
-from tests.released.programs import RELEASES
 
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.external, pytest.mark.timeout(1_800)]
-RELEASE = RELEASES["0.3.0"]
 
 
 @pytest.fixture(scope="module")
 def fleet(cluster, api, images, table, tmp_path_factory):
-    with released_fleet(RELEASE, cluster, api, images, table, tmp_path_factory) as found:
+    with released_fleet(cluster, api, images, table, tmp_path_factory) as found:
         yield found
 
 
@@ -58,8 +56,10 @@ def start_gateway(harness):
         start_client(harness.kubectl, pod)
 
 
-@pytest.mark.usefixtures("database", "traefik", "uncached_dns")
-def test_no_request_fails_in_an_upgrade_from_0_3(fleet, images, counter_image, record_property):
+@pytest.mark.usefixtures("database", "traefik")
+def test_no_request_fails_in_an_upgrade_from_the_last_release(
+    fleet, images, counter_image, record_property
+):
     installed, gateway, entities = fleet
     start_gateway(gateway)
     start_counters(entities, counter_image)
@@ -69,7 +69,9 @@ def test_no_request_fails_in_an_upgrade_from_0_3(fleet, images, counter_image, r
     for harness in (gateway, entities):
         harness.wait("new sidecars", lambda h=harness: images_of(h) == {images.sidecar}, 900)
         harness.wait_whole(DEADLINE_S)
-        assert all(names.DRAIN_TOKEN_VARIABLE in str(pod["spec"]) for pod in harness.pods())
+    for pod in entities.pods():
+        images_by_name = {each["name"]: each["image"] for each in pod["spec"]["initContainers"]}
+        assert images_by_name[names.HOST_CONTAINER] == images.sidecar
     record_property("requests", assert_all_succeed(gateway.kubectl, "shopper"))
     record_property("calls", assert_all_succeed(entities.kubectl, "caller"))
     record_property("requests behind Traefik", assert_all_succeed(gateway.kubectl, "requests"))

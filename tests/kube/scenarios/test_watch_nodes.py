@@ -1,4 +1,4 @@
-"""An operator of 0.8 for some namespaces is upgraded, gets `watch.nodes`, and sees nodes drained.
+"""A released operator for some namespaces is upgraded, gets `watch.nodes`, and sees nodes drained.
 
 The tests build on each other, in their order.
 """
@@ -17,8 +17,8 @@ from tests.kube.scenarios.fleet import CHART, images_of
 from tests.kube.scenarios.manual_steps import paste
 from tests.kube.scenarios.objects import NAME, container
 from tests.kube.scenarios.server_fleet import released_fleet
+from tests.kube.testbed.api import condition
 from tests.manual.pages import DOCS, fenced, written
-from tests.released.programs import RELEASES
 from tools.render_manifests import NAMESPACE
 
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.external, pytest.mark.timeout(1_200)]
@@ -30,7 +30,7 @@ OUTAGE_S, DRAIN_S, SPREAD_S_MAX = 40, 90, 120
 
 @pytest.fixture(scope="module")
 def fleet(cluster, api, images, table, tmp_path_factory):
-    given = (RELEASES["0.8.0"], cluster, api, images, table, tmp_path_factory)
+    given = (cluster, api, images, table, tmp_path_factory)
     with released_fleet(*given, watches_all=False) as found:
         yield found
 
@@ -66,7 +66,7 @@ def test_an_upgrade_needs_no_permission_and_keeps_a_hold(fleet, kubectl, databas
     pods, allowed = uids(held), permissions(kubectl, *places)
 
     installed.helm("upgrade", "parti", CHART, "--reuse-values")
-    held.wait("the hold's record", lambda: "errorHold" in held.status()["roll"])
+    held.wait("the new operator", lambda: condition(held.resource(), "UpToDate") == "False")
     assert permissions(kubectl, *places) == allowed
     before = outcomes(held.kubectl, "load")
     database.sql("ALTER ROLE shop NOLOGIN")

@@ -10,7 +10,7 @@ import yaml
 from click.testing import CliRunner
 
 from parti_cli.plugin import plugin
-from parti_operator.children import pod_template, with_additions, with_drain_source
+from parti_operator.children import pod_template
 from parti_operator.spec import parse
 from tests.parti_operator.defaults import SIDECAR_IMAGE, with_defaults
 from tests.support.layout import ROOT
@@ -85,4 +85,4 @@ def parsed(cluster):
 
 def operators_template(cluster):
     spec = parsed(cluster)
-    return with_drain_source(with_additions(spec, pod_template(spec, "", "tls", pauses=True)))
+    return pod_template(spec, "", "tls")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-HOOK = {"preStop": {"httpGet": {"path": "/wait-for-drain", "port": 5103}}}
 HTTP = {"port": 8080}
 
 

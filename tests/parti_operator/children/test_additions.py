@@ -1,4 +1,4 @@
-"""The parts of a pod that are new in 0.4, and which clusters get them."""
+"""A pod's stop hooks, readiness path, mounts and anti-affinity."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ import pytest
 from parti_operator import names
 from parti_operator.children import disruption_budget, pod_spec_hash, pod_template, stateful_set
 from parti_operator.plan.model.cluster_state import ClusterState
-from parti_operator.plan.rollout.release import plan_release, template_record
+from parti_operator.plan.rollout.release import plan_release
 from parti_operator.spec import InvalidSpecError
 from parti_operator.spec.rules import warnings
-from tests.parti_operator.children.released_pods import written
 from tests.parti_operator.children.sample_applications import HTTP, variables
 from tests.parti_operator.children.sample_entities import APP, STORE, shop
 from tests.parti_operator.defaults import cluster_spec
@@ -67,7 +66,7 @@ def test_only_the_servers_hook_begins_the_drain() -> None:
 def test_the_token_differs_between_clusters_and_survives_scaling() -> None:
     cluster = cluster_spec(gateway=GATEWAY)
     clusters = [cluster, replace(cluster, replicas=5), replace(cluster, cluster_id="other")]
-    first, scaled, other = (hook_paths(pod_template(each, pauses=True)) for each in clusters)
+    first, scaled, other = (hook_paths(pod_template(each)) for each in clusters)
     assert first == scaled != other
 
 
@@ -83,29 +82,11 @@ def test_a_users_hook_and_default_container_are_kept() -> None:
     assert "PARTI_DRAIN_TOKEN" not in sidecar_variables(made)
 
 
-@pytest.mark.parametrize(
-    ("image", "is_new"),
-    [
-        ("r.example:5000/sidecar:0.4.0", True),
-        ("sidecar:v0.10.1@sha256:0a", True),
-        ("sidecar:0.3.2", False),
-        ("r.example:5000/sidecar", False),
-        ("sidecar@sha256:10", False),
-    ],
-)
-def test_a_pinned_image_gets_the_additions_from_0_4_on(image, is_new) -> None:
-    made = newest(cluster_spec(http=HTTP, sidecar={"image": image}))
-    assert ("PARTI_DRAIN_TOKEN" in sidecar_variables(made)) == is_new
-
-
-def test_running_pods_with_a_pinned_image_are_not_replaced_for_the_additions(monkeypatch) -> None:
-    cluster = cluster_spec(http=HTTP, sidecar={"image": "sidecar:0.4.0"})
-    with monkeypatch.context() as earlier:
-        earlier.setattr("parti_operator.plan.rollout.release._ADDITIONS_SINCE", (9, 9))
-        live = written(state(cluster, stateful_set=None))
-    release = plan_release(state(cluster, children=live))
-    assert (release.waits, release.begun) == (False, False)
-    assert "PARTI_DRAIN_TOKEN" not in sidecar_variables(release.template)
+@pytest.mark.parametrize("image", ["sidecar:0.14.0", "sidecar:latest", "sidecar@sha256:10"])
+def test_a_pinned_image_changes_nothing_else_in_the_pod(image) -> None:
+    usual = newest(cluster_spec(http=HTTP))
+    usual["spec"]["initContainers"][0]["image"] = image
+    assert newest(cluster_spec(http=HTTP, sidecar={"image": image})) == usual
 
 
 def test_the_token_is_limited_to_the_node_unless_the_user_names_the_addresses() -> None:
@@ -117,17 +98,6 @@ def test_the_token_is_limited_to_the_node_unless_the_user_names_the_addresses() 
     assert [each["valueFrom"]["fieldRef"]["fieldPath"] for each in sources()] == ["status.hostIP"]
     own = [{"name": "PARTI_DRAIN_SOURCE", "value": "169.254.7.127"}]
     assert sources(env=own) == own
-
-
-def test_running_pods_of_0_4_are_not_replaced_for_the_drain_source(monkeypatch) -> None:
-    cluster = cluster_spec(http=HTTP, sidecar={"image": "sidecar:0.4.0"})
-    with monkeypatch.context() as earlier:
-        earlier.setattr("parti_operator.plan.rollout.release.with_drain_source", lambda same: same)
-        earlier.setattr("parti_operator.children.anti_affinity.has_default_spread", lambda _: False)
-        live = written(state(cluster, stateful_set=None))
-    release = plan_release(state(cluster, children=live))
-    assert (release.waits, release.begun) == (False, False)
-    assert "PARTI_DRAIN_SOURCE" not in str(release.template)
 
 
 @pytest.mark.parametrize("mode", [{"gateway": GATEWAY}, {"http": HTTP}])
@@ -177,7 +147,7 @@ def test_a_grpc_probe_of_the_whole_server_is_the_health_check(call, path) -> Non
     assert sidecar_variables(newest(cluster)).get("PARTI_READINESS_PATH") == path
 
 
-def test_the_host_gets_its_url_as_a_file_and_for_old_images_as_a_variable() -> None:
+def test_the_host_gets_its_url_as_a_file_and_as_a_variable() -> None:
     pod = newest(shop({"volumeMounts": [CA]}, template=WITH_CA))["spec"]
     host = pod["initContainers"][-1]
     own, secret = host["volumeMounts"]
@@ -219,18 +189,3 @@ def test_unready_voters_are_protected_from_eviction(wanted, present, policy) -> 
 def test_the_anti_affinity_never_competes_with_a_users_rule(rules, is_added) -> None:
     made = newest(cluster_spec(template={"spec": {"containers": [APP], **rules}}))
     check_affinity(made, rules, is_added=is_added)
-
-
-@pytest.mark.parametrize("sidecar", [{}, {"image": "sidecar:0.7.0"}], ids=["default", "pinned"])
-def test_the_anti_affinity_waits_for_a_change_that_replaces_the_pods(monkeypatch, sidecar) -> None:
-    cluster = cluster_spec(http=HTTP, sidecar=sidecar)
-    with monkeypatch.context() as earlier:
-        earlier.setattr("parti_operator.children.anti_affinity.has_default_spread", lambda _: False)
-        live = written(state(cluster, stateful_set=None))
-    running = state(cluster, children=live)
-    kept = plan_release(running)
-    assert (kept.waits, kept.begun, kept.template["spec"].get("affinity")) == (False, False, None)
-    status = {**running.status, "template": template_record(running, kept)}
-    assert plan_release(state(cluster, stateful_set=None, status=status)) == kept
-    changed = replace(cluster, sidecar=replace(cluster.sidecar, log_level="debug"))
-    assert "affinity" in plan_release(state(changed, children=live)).template["spec"]

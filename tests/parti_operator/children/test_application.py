@@ -15,7 +15,7 @@ from parti_operator.children import (
 )
 from parti_operator.spec import InvalidSpecError, warnings
 from parti_sidecar.config.sources import load_config, parse_arguments
-from tests.parti_operator.children.sample_applications import HOOK, HTTP, two, variables
+from tests.parti_operator.children.sample_applications import HTTP, two, variables
 from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.kubernetes_schemas import validate
 
@@ -61,7 +61,9 @@ def test_the_kubelet_expands_nothing_in_a_path() -> None:
 )
 def test_only_the_http_worker_gets_the_port_and_the_hook(spec: dict[str, Any]) -> None:
     *others, server = pod_template(cluster_spec(**spec))["spec"]["containers"]
-    assert (variables(server)["PORT"], server["lifecycle"]) == ("8080", HOOK)
+    hook = server["lifecycle"]["preStop"]["httpGet"]
+    assert (variables(server)["PORT"], hook["port"]) == ("8080", 5103)
+    assert hook["path"].startswith("/wait-for-drain?")
     assert not any("PORT" in variables(each) or "lifecycle" in each for each in others)
     assert {variables(each)["PARTI_URL"] for each in (*others, server)} == {"http://127.0.0.1:5103"}
 

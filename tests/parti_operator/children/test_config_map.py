@@ -47,7 +47,6 @@ def test_only_the_application_api_listens_on_loopback(tmp_path: Path) -> None:
     assert config.peer_address == "0.0.0.0:5101"
     assert config.admin_address == "0.0.0.0:5102"
     assert config.http_address == "0.0.0.0:5103"
-    assert config.peer_stream_address == "0.0.0.0:5104"
 
 
 def test_members_are_found_by_name_and_by_the_service(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ from parti_operator.children import (
     stateful_set,
 )
 from parti_operator.spec import ClusterSpec, InvalidSpecError
-from tests.parti_operator.children.sample_applications import HOOK, HTTP, two, variables
+from tests.parti_operator.children.sample_applications import HTTP, two, variables
 from tests.parti_operator.children.sample_entities import APP, STORE, shop
 from tests.parti_operator.defaults import SIDECAR_IMAGE, cluster_spec
 from tests.parti_operator.injection.reviews import injected, pod, running
@@ -37,10 +37,11 @@ def test_the_host_is_the_last_native_sidecar_and_alone_gets_the_secret() -> None
     assert (host["name"], host["restartPolicy"]) == ("parti-host", "Always")
     assert (host["image"], host["command"]) == (SIDECAR_IMAGE, ["parti-host"])
     assert {"name": "PARTI_HOST_STORE", "valueFrom": STORE} in host["env"]
-    assert str(made).count("shop-db") == 1
+    assert not {"shop-db", names.DATABASE_VOLUME} & set(str([sidecar, app]).split("'"))
     assert host["startupProbe"]["httpGet"] == {"path": "/healthz", "port": 5107}
     assert "PARTI_WORKER_URL" not in variables(sidecar)
-    assert (variables(app)["PORT"], app["lifecycle"]) == ("8080", HOOK)
+    assert variables(app)["PORT"] == "8080"
+    assert app["lifecycle"]["preStop"]["httpGet"]["path"].startswith("/wait-for-drain?begin=")
     assert variables(app)["PARTI_URL"] == "http://127.0.0.1:5103"
 
 

@@ -116,7 +116,9 @@ def test_only_the_server_gets_the_port_and_a_hook_that_outlasts_the_endpoint() -
     cluster = cluster_spec(gateway=GATEWAY, template=two(ports=PORTS))
     other, server = pod_template(cluster)["spec"]["containers"]
     assert variables(server)["PORT"] == "8080"
-    assert server["lifecycle"]["preStop"]["httpGet"]["path"] == "/wait-for-drain?pause=true"
+    assert server["lifecycle"]["preStop"]["httpGet"]["path"].startswith(
+        "/wait-for-drain?pause=true&"
+    )
     assert ("PORT" in variables(other), "lifecycle" in other) == (False, False)
     assert variables(other)["PARTI_GATEWAY_URL"] == "http://127.0.0.1:5106"
 
@@ -172,8 +174,8 @@ def test_without_a_gateway_its_ports_belong_to_the_application() -> None:
 def test_links_bypass_a_mesh_and_clients_do_not() -> None:
     template = {**two(ports=PORTS), "metadata": {"annotations": {names.MESH_ANNOTATION: "linkerd"}}}
     made = pod_template(cluster_spec(gateway=GATEWAY, template=template))["metadata"]["annotations"]
-    assert made["config.linkerd.io/skip-inbound-ports"] == "5101,5102,5103,5104,5105"
-    assert made["config.linkerd.io/skip-outbound-ports"] == "5101,5102,5104,5105"
+    assert made["config.linkerd.io/skip-inbound-ports"] == "5101,5102,5103,5105"
+    assert made["config.linkerd.io/skip-outbound-ports"] == "5101,5102,5105"
 
 
 def test_a_sender_gets_a_gateway_on_loopback_without_a_server() -> None:

@@ -91,7 +91,7 @@ def test_members_find_each_other_before_they_are_ready() -> None:
     spec = headless_service(MINIMAL)["spec"]
     assert spec["clusterIP"] == "None"
     assert spec["publishNotReadyAddresses"] is True
-    assert [port["port"] for port in spec["ports"]] == [5101, 5104]
+    assert [port["port"] for port in spec["ports"]] == [5101]
 
 
 def ports_of(cluster: Any) -> list[tuple[str, int, str]]:
@@ -166,7 +166,7 @@ def allowed(port: int, protocol: str, source: str) -> bool:
         (5101, "TCP", ["member"]),
         (5102, "TCP", ["member", "operator"]),
         (5103, "TCP", ["member", "operator", "other"]),
-        (5104, "TCP", ["member"]),
+        (5104, "TCP", []),
         (5099, "TCP", ["member", "operator", "other"]),
         (5105, "TCP", ["member", "operator", "other"]),
         (1, "TCP", ["member", "operator", "other"]),

@@ -36,10 +36,13 @@ def test_all_of_the_users_fields_are_kept() -> None:
     assert {field: pod[field] for field in untouched} == {
         field: given[field] for field in untouched
     }
-    assert pod["initContainers"][1:] == given["initContainers"]
     assert pod["volumes"][:1] == given["volumes"]
-    for container, original in zip(pod["containers"], given["containers"], strict=True):
-        assert {**container, "env": original.get("env")} == {**original, "env": original.get("env")}
+    made = [*pod["initContainers"][1:], *pod["containers"]]
+    originals = [*given["initContainers"], *given["containers"]]
+    for container, original in zip(made, originals, strict=True):
+        kept = {name: value for name, value in original.items() if name != "env"}
+        assert kept.items() <= container.items()
+        assert container.keys() - kept.keys() <= {"env", "lifecycle"}
 
 
 def test_building_does_not_modify_the_spec() -> None:

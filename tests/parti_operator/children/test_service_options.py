@@ -64,10 +64,6 @@ def test_an_http_worker_behind_the_service_pauses_too():
     assert "web" in paused_containers(http={"port": 8080, "container": "web"})
 
 
-def test_a_cluster_with_a_pinned_image_gets_no_pause():
-    assert paused_containers(sidecar={"image": "example/parti-sidecar:0.2"}) == set()
-
-
 def test_the_service_gets_labels_and_policies_and_no_pod_is_replaced():
     policies = {"externalTrafficPolicy": "Local", "ipFamilyPolicy": "PreferDualStack"}
     exposed = {"type": "NodePort", "ports": [{"name": "web", "port": 80}]}
@@ -91,7 +87,7 @@ def test_an_external_traffic_policy_needs_an_external_service():
 def test_half_a_processor_is_a_valid_request():
     cluster = cluster_spec(sidecar={"resources": {"requests": {"cpu": 0.5}, "limits": {"cpu": 2}}})
     resources = pod_template(cluster)["spec"]["initContainers"][0]["resources"]
-    assert resources == {"requests": {"cpu": "0.5"}, "limits": {"cpu": 2}}
+    assert (resources["requests"]["cpu"], resources["limits"]["cpu"]) == ("0.5", 2)
     validate(stateful_set(cluster, 3))
 
 

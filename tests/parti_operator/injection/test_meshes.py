@@ -63,7 +63,7 @@ def starts(made: dict) -> bool:
 
 def test_without_the_annotation_nothing_is_added_and_a_classic_istio_blocks_the_start() -> None:
     plain = pod_template(cluster_spec())
-    assert list(plain["metadata"]["annotations"]) == [names.CONFIG_HASH_ANNOTATION]
+    assert "istio" not in str(plain)
     assert not starts(meshed(plain, "istio", native=False))
 
 
@@ -85,9 +85,9 @@ def test_a_member_starts_under_istio(annotations: dict[str, str], *, older: bool
 @pytest.mark.parametrize("mesh", names.MESHES)
 def test_the_sidecars_ports_are_appended_to_the_users_exclusions(mesh: str) -> None:
     inbound, outbound = LISTS[mesh]
-    annotations = member(f" {mesh.title()}", {outbound: "5432, 5104,"})["metadata"]["annotations"]
-    assert annotations[inbound] == "5101,5102,5103,5104"
-    assert annotations[outbound] == "5432,5104,5101,5102"
+    annotations = member(f" {mesh.title()}", {outbound: "5432, 5102,"})["metadata"]["annotations"]
+    assert annotations[inbound] == "5101,5102,5103"
+    assert annotations[outbound] == "5432,5102,5101"
 
 
 def test_an_unknown_mesh_is_refused() -> None:
@@ -99,7 +99,7 @@ def test_the_services_declare_the_protocols_of_the_sidecars_ports() -> None:
     services = headless_service(cluster_spec()), client_service(cluster_spec())
     ports = [port for each in services for port in each["spec"]["ports"]]
     declared = {port["port"]: port["appProtocol"] for port in ports if "appProtocol" in port}
-    assert declared == {5101: "tcp", 5102: "tcp", 5103: "http", 5104: "tcp"}
+    assert declared == {5101: "tcp", 5102: "tcp", 5103: "http"}
 
 
 @pytest.mark.parametrize("mesh", names.MESHES)
@@ -122,7 +122,7 @@ def test_a_meshed_sender_without_exclusions_is_refused_with_them(
 ) -> None:
     response = answer(running(template=template(mesh)), meshed(pod(), mesh, native=native))
     assert not response["allowed"]
-    assert f'{LISTS[mesh][1]}: "5101,5102,5104"' in response["status"]["message"]
+    assert f'{LISTS[mesh][1]}: "5101,5102"' in response["status"]["message"]
 
 
 def test_a_sender_gets_the_exclusions_if_the_meshs_webhook_runs_later() -> None:

@@ -80,7 +80,6 @@ def test_a_pod_that_cannot_have_a_sender_is_refused_with_the_cause() -> None:
         "'shop/orders': NAMESPACE/NAME is not supported": answer(running(), remote, "other"),
         "other has no PartiCluster 'orders'": answer(running(), pod(), "other"),
         "not running yet": answer(running(ip=""), pod()),
-        "0.2 or later": answer(running(version="0.1.0"), pod()),
         "hostNetwork": answer(running(), pod(hostNetwork=True)),
         "5100 is a port of the sidecar": answer(running(), port),
         "already has a sidecar": answer(running(), member),

@@ -52,7 +52,7 @@ class OrdinaryDay:
     def release(self):
         harness, spec = self.harness, self.harness.resource["spec"]
         harness.scheduler.has_local_disks, harness.pause_ticks = False, self.random.choice([0, 3])
-        self.trial.operate(2)  # a cluster of 0.4 gets its fallback
+        self.trial.operate(2)  # a StatefulSet with OnDelete gets its fallback
         if self.random.random() < 0.3:
             self.trial.slow_down_checks()
         harness.edit(

@@ -62,7 +62,7 @@ def deploy(harness, image, *, port=8080, port_name="web", has_gateway=False):
 
 
 @cache
-def _settled(replicas: int, *, of_release_0_4: bool, has_gateway: bool) -> bytes:
+def _settled(replicas: int, *, on_delete: bool, has_gateway: bool) -> bytes:
     backup = {"schedule": "0 3 * * *", "claimName": "backups"}
     policy = {"enabled": True}
     harness = Loaded(replicas=replicas, partitions=40, backup=backup, networkPolicy=policy)
@@ -71,11 +71,11 @@ def _settled(replicas: int, *, of_release_0_4: bool, has_gateway: bool) -> bytes
     first = harness.current_revision
     deploy(harness, SERVED, has_gateway=has_gateway)
     settle(harness)
-    if of_release_0_4:  # which used only OnDelete, so the controller never left the first revision
+    if on_delete:  # with only OnDelete so far, the controller never left the first revision
         for child in harness.children.values():
             if child["kind"] == "StatefulSet":
                 child["spec"] = {**child["spec"], "updateStrategy": {"type": "OnDelete"}}
-                child["metadata"]["annotations"][SPEC_HASH_ANNOTATION] = "of 0.4"
+                child["metadata"]["annotations"][SPEC_HASH_ANNOTATION] = "earlier"
         harness.current_revision = first
     harness.controller_lags, harness.keeps_history = True, False
     harness.objects_before, harness.replies_before = [harness.objects()], [harness.replies()]
@@ -91,8 +91,8 @@ class Trial:
         # Every fifth cluster is large enough for batches, and for several removals at once.
         is_large = seed % 5 == 4
         replicas, self.replicas_max = (7, 8) if is_large else (replicas, 5)
-        of_0_4, self.has_gateway = self.random.random() < 0.2, self.random.random() < 0.3
-        stored = _settled(replicas, of_release_0_4=of_0_4, has_gateway=self.has_gateway)
+        on_delete, self.has_gateway = self.random.random() < 0.2, self.random.random() < 0.3
+        stored = _settled(replicas, on_delete=on_delete, has_gateway=self.has_gateway)
         self.harness: Loaded = pickle.loads(stored)
         self.harness.chance = self.random
         self.harness.scheduler = Scheduler.drawn(seed)
@@ -104,7 +104,7 @@ class Trial:
             del self.harness.nodes["node-3"]
         if is_large:
             self.harness.edit(rollingUpdate={"maxUnavailable": self.random.choice([2, "100%"])})
-        self.harness.advances_on_delete = not of_0_4 and self.random.random() < 0.5
+        self.harness.advances_on_delete = not on_delete and self.random.random() < 0.5
         self.harness.shows_starts = self.random.random() < 0.5
         self.bad_images = BAD_IMAGES
         if self.random.random() < 0.3:
@@ -213,7 +213,9 @@ class Trial:
     def run_out_of_room(self) -> None:
         """Ask for one or two pods more than fit, and now and then ship a good release first."""
         harness = self.harness
-        self.operate(2)  # a cluster of 0.4 gets its fallback only while all pods are ready
+        self.operate(
+            2
+        )  # a StatefulSet with OnDelete gets its fallback only while all pods are ready
         room = harness.replicas + self.random.randint(0, 1)
         limit = self.random.choice(["quota", "node_room"])
         setattr(harness, limit, room)

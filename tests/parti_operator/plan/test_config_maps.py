@@ -49,7 +49,7 @@ def mounted(stateful_set: dict[str, Any]) -> str:
     return str(name)
 
 
-def test_the_first_settings_have_the_name_that_released_pods_mount() -> None:
+def test_the_first_settings_have_the_name_that_existing_pods_mount() -> None:
     assert config_name(state(stateful_set=None)) == FIRST
     assert mounted(applied(state(stateful_set=None))["StatefulSet"]) == FIRST
 

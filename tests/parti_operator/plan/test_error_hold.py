@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -98,15 +96,6 @@ NONE_YET = {"calls": 0}
 SKIPPED = {"annotations": {names.SKIP_DRAIN_CHECK_ANNOTATION: "true"}}
 
 
-def as_0_8_wrote_it(roll):
-    return {name: value for name, value in roll.items() if name != "errorHold"}
-
-
-def as_0_9_wrote_it(roll):
-    hold = {name: value for name, value in roll["errorHold"].items() if name != "callsMin"}
-    return {**roll, "errorHold": hold}
-
-
 def failing(keys, of):
     return {"calls": of, "failed_calls": keys, "failing_keys": keys}
 
@@ -115,10 +104,6 @@ def after(roll, new, old):
     return status_with(new, old, status={"clusterID": UID, "roll": roll})
 
 
-STORED = pytest.mark.parametrize("stored", [dict, as_0_9_wrote_it, as_0_8_wrote_it])
-
-
-@STORED
 @pytest.mark.parametrize(
     ("began", "new", "old", "changes", "lasts"),
     [
@@ -147,8 +132,8 @@ STORED = pytest.mark.parametrize("stored", [dict, as_0_9_wrote_it, as_0_8_wrote_
         ((NONE_YET, {}, RESTARTED["last_exit"]), {"calls": 1}, {}, {}, False),
     ],
 )
-def test_only_the_new_pods_success_or_a_user_ends_a_hold(began, new, old, changes, lasts, stored):
-    status = {"clusterID": UID, "roll": stored(status_with(*began))}
+def test_only_the_new_pods_success_or_a_user_ends_a_hold(began, new, old, changes, lasts):
+    status = {"clusterID": UID, "roll": status_with(*began)}
     later = status_with(new, old, status=status, **changes)
     assert (later.get("cause") == "Errors", "errorHold" in later) == (lasts, lasts)
 
@@ -193,10 +178,9 @@ def test_calls_that_fail_during_a_hold_for_another_cause_also_outlast_a_quiet_ti
     assert "errorHold" in after(held, failing(1, of=3) | UP, UP)
 
 
-@STORED
-def test_the_status_of_a_hold_settles_although_an_older_crd_drops_fields(stored):
-    held = after(stored(status_with(BAD, {})), BAD, {})
-    assert after(stored(held), BAD, {}) == held
+def test_the_status_of_a_hold_settles():
+    held = after(status_with(BAD, {}), BAD, {})
+    assert after(held, BAD, {}) == held
 
 
 def test_a_hold_lasts_although_no_old_pod_reports_its_versions():
@@ -287,7 +271,6 @@ def test_an_operator_upgrade_waits_for_a_held_release_and_lets_other_clusters_go
     harness = serving(minReadySeconds=6, **HOLD)
     harness.set_image("raising")
     work(harness, 15)
-    harness.resource["status"]["roll"] = as_0_8_wrote_it(harness.status["roll"])
     held, harness.has_outage = harness.revision, True
     harness.upgrade("parti-sidecar:next")
     assert (work(harness, 5)[0], harness.revision) == (1, held)
@@ -300,24 +283,6 @@ def test_an_operator_upgrade_waits_for_a_held_release_and_lets_other_clusters_go
     harness.set_image("app:1")
     settle(harness)
     assert harness.status["template"]["sidecarImage"] == "parti-sidecar:next"
-
-
-@pytest.mark.slow
-def test_a_release_that_0_9_has_held_stays_held_until_its_calls_succeed():
-    """The file has `status.roll` as the operator of 0.9 wrote it for this model's 25 passes."""
-    written = json.loads((Path(__file__).parent / "rolls/held-by-0.9.json").read_text())
-    harness = serving(minReadySeconds=6, **HOLD)
-    harness.set_image("raising")
-    work(harness, 25)
-    hashes = {name: harness.status["roll"][name] for name in ("revision", "fallback")}
-    harness.resource["status"]["roll"] = written | hashes
-    harness.upgrade("parti-sidecar:next")
-    harness.pods[4].raising, harness.traffic = False, 3  # too few calls to meet the fault
-    assert work(harness, 10) == (1, ["Failed"] * 10)
-    assert harness.status["roll"]["errorHold"] == written["errorHold"] | {"callsMin": 60}
-    harness.traffic = 60
-    work(harness, 2)
-    assert "errorHold" not in harness.status["roll"]
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from parti_operator.plan import plan
 from parti_operator.spec import InvalidSpecError
 from parti_operator.spec.values import DeclaredItem
 from tests.parti_operator.defaults import cluster_spec
-from tests.parti_operator.plan.observations import NOW_MS, member, quiet
+from tests.parti_operator.plan.observations import NOW_MS, quiet
 
 EU, US = {"name": "eu", "weight": 3, "data": {"a": 1}}, {"name": "us"}
 BOTH = DeclareItems(
@@ -61,13 +61,6 @@ def test_a_pause_records_nothing_as_done() -> None:
     seen, actions = passes(quiet(), paused=True, **regions(EU, US))
     assert actions == []
     assert passes(seen, **regions(EU, US))[1] == [BOTH]
-
-
-def test_items_are_not_declared_to_sidecars_of_the_first_release() -> None:
-    old = quiet(members=[member(ordinal, version="0.1.0") for ordinal in range(3)])
-    seen, actions = passes(old, **regions(EU))
-    assert actions == []
-    assert "spec.items waits for sidecars of 0.2" in str(seen.status["conditions"])
 
 
 @pytest.mark.parametrize(

@@ -136,14 +136,3 @@ def requests(actions: tuple[ApplyChild | DeleteChild, ...]) -> dict[str, Any]:
 def test_new_pods_get_defaults_for_omitted_resources() -> None:
     actions, _ = planned_children(state(spec=PARTLY, stateful_set=None, claims=()), 3)
     assert requests(actions) == {"cpu": "250m", "memory": "128Mi"}
-
-
-def test_pods_are_not_replaced_only_for_resource_defaults() -> None:
-    seen = state(spec=PARTLY)
-    made_before = live_children(seen)
-    assert planned_children(state(spec=PARTLY, children=made_before), 3) == ((), ())
-    scaled, _ = planned_children(state(spec={**PARTLY, "replicas": 4}, children=made_before), 4)
-    assert requests(scaled) == {"cpu": "250m"}
-    image = {"spec": {"containers": [{"name": "app", "image": "orders:2"}]}}
-    rolled, _ = planned_children(state(spec={**PARTLY, "template": image}, children=made_before), 3)
-    assert requests(rolled) == {"cpu": "250m", "memory": "128Mi"}

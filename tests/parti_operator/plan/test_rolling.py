@@ -56,12 +56,6 @@ def test_outdated_pods_are_cordoned_only_for_a_raised_version_if_an_updated_one_
     assert roll([0, 1], cannot, at=1, sidecars=raised).wanted == {101: DRAIN}
 
 
-def test_sidecars_that_cannot_report_versions_keep_the_cordons():
-    old = {f"orders-{o}": sidecar(o, failing_keys=None) for o in range(3)}
-    assert roll([0, 1], at=1, sidecars=old).wanted == {100: CORDON, 101: DRAIN}
-    assert roll([0, 1], at=1, sidecars=old | {"orders-2": sidecar(2)}).wanted == {101: DRAIN}
-
-
 def test_a_drained_follower_is_evicted_once_it_is_recorded() -> None:
     members = [member(0), member(1), drained(2)]
     assert roll([0, 1, 2], members).replace is None

@@ -53,7 +53,6 @@ NOT_NOW = {
     "a roll": wanting(256, pods=(pod(0), pod(1), pod(2, revision="old"))),
     "fewer pods": wanting(256, {"replicas": 2}),
     "a worker is away": wanting(256, members=[member(0), member(1), member(2, ready=False)]),
-    "a released sidecar": wanting(256, members=[member(0), member(1), member(2, version="0.1.0")]),
     "no multiple": wanting(96),
 }
 

@@ -93,30 +93,6 @@ def test_a_futile_eviction_is_repeated_when_a_node_returns():
     assert (rest(harness, 0), alert_fires(harness)) == (["orders-1"], False)
 
 
-@pytest.mark.parametrize("reads_nodes", [True, False])
-def test_the_only_eviction_of_0_8_is_repeated(reads_nodes):
-    harness = crowded(reads_nodes=reads_nodes)
-    spread = {**harness.status.get("spread", {}), "eviction": {"votes": 2, "outcome": "futile"}}
-    harness.write_status({**harness.status, "spread": spread}, harness.version)
-    assert (rest(harness, 0), alert_fires(harness)) == (["orders-1"], False)
-
-
-@pytest.mark.slow_cases
-@pytest.mark.parametrize("reads_nodes", [True, False])
-def test_the_eviction_of_0_8_is_repeated_only_after_the_clusters_upgrade(reads_nodes):
-    harness = crowded(reads_nodes=reads_nodes)
-    harness.scheduler.puts_back = True
-    spread = {**harness.status.get("spread", {}), "eviction": {"votes": 2, "outcome": "futile"}}
-    harness.write_status({**harness.status, "spread": spread}, harness.version)
-    harness.slot = False
-    harness.upgrade("parti-sidecar:next")
-    assert (rest(harness), harness.status["spread"]["reason"]) == ([], "futile")
-    harness.slot = True
-    settle(harness)
-    rest(harness, 0)
-    assert harness.status["spread"]["eviction"]["tries"] == 1
-
-
 def test_an_eviction_that_ran_out_of_time_is_repeated():
     harness = crowded()
     operate(harness, 2)
@@ -161,14 +137,6 @@ def test_no_pod_is_evicted_if_the_user_places_pods_or_partitions(spec):
     harness.scheduler = Scheduler(puts_back=True, last_nodes={0: "node-0", 1: "node-0"})
     settle(harness)
     assert (check_at_rest(harness), alert_fires(harness)) == ([], True)
-
-
-@pytest.mark.parametrize(("tag", "evictions"), [("latest", 0), ("0.7.0", 1)])
-def test_no_pod_is_evicted_that_would_stop_while_the_service_still_uses_it(tag, evictions):
-    harness = Harness(replicas=3, sidecar={"image": f"parti-sidecar:{tag}"})
-    harness.scheduler = Scheduler(puts_back=True, last_nodes={0: "node-0", 1: "node-0"})
-    settle(harness)
-    assert len(check_at_rest(harness)) == evictions
 
 
 def test_no_pod_is_evicted_from_a_node_that_would_not_take_it_back():

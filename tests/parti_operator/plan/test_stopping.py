@@ -161,7 +161,7 @@ def test_the_only_pod_keeps_its_fallback_and_that_revision_keeps_its_settings():
 
 
 @pytest.mark.slow
-def test_a_cluster_of_0_4_gets_a_fallback_before_its_next_template(harness):
+def test_a_stateful_set_with_on_delete_gets_a_fallback_before_its_next_template(harness):
     first = harness.current_revision
     harness.set_image("app:2")
     settle(harness)
@@ -174,7 +174,7 @@ def test_a_cluster_of_0_4_gets_a_fallback_before_its_next_template(harness):
 
 
 @pytest.mark.slow
-def test_pods_that_are_added_with_the_upgrade_from_0_4_never_get_the_first_revision(harness):
+def test_pods_that_are_added_with_the_first_fallback_never_get_the_first_revision(harness):
     first = harness.current_revision
     harness.set_image("app:2")
     settle(harness)

@@ -18,7 +18,7 @@ from tests.parti_operator.injection.reviews import injected, pod, running, setti
 from tests.parti_operator.plan.observations import state
 
 LONG = {"patience": "5m", "handover": "2m"}
-PINNED = {"image": "example/parti-sidecar:0.2.0"}
+PINNED = {"image": "example/parti-sidecar:0.14.0"}
 PARKED, WORKER = "PARTI_PARKED_AGE_MS_MAX", "PARTI_WORKER_TIMEOUT_MS"
 CHOSEN = {"timeouts": {"patience": "0s"}, "placement": {"loadBy": "time"}}
 
@@ -55,14 +55,13 @@ def test_a_drain_beyond_the_limit_is_rejected() -> None:
         cluster_spec(timeouts={"patience": "30m", "handover": "20m"})
 
 
-def test_a_long_handover_alone_changes_no_pod_of_a_pinned_image() -> None:
+def test_a_long_handover_alone_raises_only_the_parked_age() -> None:
     times = {"handover": "2m", "drain": "3m"}
-    assert raised(timeouts=times, http=HTTP, sidecar=PINNED) == {}
+    assert raised(timeouts=times, http=HTTP, sidecar=PINNED) == {PARKED: "132000"}
     assert raised(timeouts=times, http=HTTP) == {PARKED: "132000"}
     before, after = (
         cluster_spec(timeouts=each, sidecar=PINNED) for each in (times, {**times, **LONG})
     )
-    assert pod_template(before) != pod_template(after)
     assert pod_spec_hash(before) != pod_spec_hash(after)
 
 

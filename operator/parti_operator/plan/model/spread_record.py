@@ -12,7 +12,7 @@ class Eviction:
     """The last attempt to take a voter from a node. It has a pod, and afterwards an outcome."""
 
     votes: int  # on that node, before the attempt
-    tries: int  # attempts in a row that took no vote from it, with this one; 0 in a record of 0.8
+    tries: int  # attempts in a row that took no vote from it, with this one
     nodes: int  # the lowest number of usable nodes since it began
     pod: str = ""
     pod_uid: str = ""

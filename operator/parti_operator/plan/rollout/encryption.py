@@ -23,8 +23,6 @@ from parti_operator.plan.rollout.certificates import plan_certificates, sees_all
 
 _CHANGING: Final = "Changing"
 _ENCRYPTED: Final = "Encrypted"
-# The first cluster level that excludes sidecars without TLS support.
-_LEVEL_MIN: Final = 2
 _NAMED_MAX: Final = 3  # pods to name in one message
 _STEPS: Final = tuple(TlsMode)
 
@@ -114,7 +112,7 @@ def _next_mode(state: ClusterState, goal: str) -> str:
     up = written != goal and _STEPS.index(goal) > _STEPS.index(written)
     if written == goal or not _all_are_at(state, written, ready=not up):
         return written
-    if up and (_may_roll_back(state) or not _members_agree(state)):
+    if up and not _members_agree(state):
         return written
     if _senders_behind(state, written) or (up and _senders_without_certificate(state)):
         return written
@@ -194,16 +192,6 @@ def _dial_plain(state: ClusterState) -> bool:
     return is_written and _all_are_at(state, TlsMode.ACCEPT, ready=True)
 
 
-def _may_roll_back(state: ClusterState) -> bool:
-    """Return whether a rollback to sidecars without TLS support must stay possible.
-
-    It must until the cluster's level has risen, unless the spec asks for TLS explicitly.
-    """
-    if state.spec.tls.is_asked_for:
-        return False
-    return state.view is None or state.view.level < _LEVEL_MIN
-
-
 def _members_agree(state: ClusterState) -> bool:
     """Return whether all pods are updated, have the same TLS files and no stale connections.
 
@@ -268,10 +256,7 @@ _NO_RIGHTS: Final = (
     "the operator may not manage Secrets in this namespace: grant it the permissions, or set"
     " spec.tls.secretName to your own Secret"
 )
-_IMAGE_NAMED: Final = (
-    "spec.sidecar.image is set and may be too old for TLS: if it is 0.2 or later,"
-    " set spec.tls.enabled to true"
-)
+_IMAGE_NAMED: Final = "spec.sidecar.image is set: set spec.tls.enabled to true"
 
 
 def _condition(state: ClusterState, tls: TlsSeen, choice: _Choice) -> tuple[str, str]:
@@ -323,12 +308,6 @@ def _progress_reason(state: ClusterState, mode: str, goal: str) -> tuple[str, st
     if behind:
         listed = ", ".join(sorted(behind)[:_NAMED_MAX])
         return _CHANGING, f"members are switching to mode {mode}; pending: {listed}"
-    if mode == TlsMode.ACCEPT and goal != mode and _may_roll_back(state):
-        text = (
-            "TLS starts when the cluster's level has risen: until then its"
-            " sidecars can be rolled back to 0.1; spec.tls.enabled: true does not wait"
-        )
-        return "WaitsForLevel", text
     if mode == TlsMode.ACCEPT and goal != mode and (bare := _senders_without_certificate(state)):
         text = "restart the pods of these senders, which then get the certificate"
         return "SendersWithoutCertificate", f"{text}: {', '.join(bare[:_NAMED_MAX])}"

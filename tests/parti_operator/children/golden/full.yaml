@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/component: config
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: 5ad3fea5b02e948c
+    parti.dev/spec-hash: b98f5ec3229b850e
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -24,7 +24,6 @@ data:
     data_dir: /var/lib/parti/member
     app_address: 127.0.0.1:5100
     peer_address: 0.0.0.0:5101
-    peer_stream_address: 0.0.0.0:5104
     admin_address: 0.0.0.0:5102
     http_address: 0.0.0.0:5103
     join:
@@ -55,7 +54,7 @@ metadata:
     app.kubernetes.io/component: peers
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: be2e65b9509b9a09
+    parti.dev/spec-hash: e0f12535a8452026
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -72,11 +71,6 @@ spec:
   - name: parti-peer
     port: 5101
     targetPort: 5101
-    protocol: TCP
-    appProtocol: tcp
-  - name: parti-stream
-    port: 5104
-    targetPort: 5104
     protocol: TCP
     appProtocol: tcp
 ---
@@ -172,7 +166,7 @@ metadata:
     app.kubernetes.io/component: network
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: f7e7cdd4c727fe00
+    parti.dev/spec-hash: 52dda6536397d80c
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -197,8 +191,6 @@ spec:
     ports:
     - protocol: TCP
       port: 5101
-    - protocol: TCP
-      port: 5104
   - from:
     - podSelector:
         matchLabels:
@@ -276,7 +268,7 @@ metadata:
     app.kubernetes.io/component: members
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: f065318865a1c110
+    parti.dev/spec-hash: f90c0f6fd3295b67
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -304,7 +296,8 @@ spec:
         tier: back
       annotations:
         example.com/team: orders
-        parti.dev/config-hash: 6438151758e5932e
+        parti.dev/config-hash: b5a972093b60a5d3
+        kubectl.kubernetes.io/default-container: app
     spec:
       serviceAccountName: orders
       automountServiceAccountToken: true
@@ -347,6 +340,12 @@ spec:
           value: $(PARTI_NAME).orders-peers.shop.svc:5101
         - name: PARTI_PARKED_MESSAGES_MAX
           value: '90000'
+        - name: PARTI_DRAIN_TOKEN
+          value: 67f4aba8f33d62c6
+        - name: PARTI_DRAIN_SOURCE
+          valueFrom:
+            fieldRef:
+              fieldPath: status.hostIP
         ports:
         - name: parti-peer
           containerPort: 5101
@@ -356,9 +355,6 @@ spec:
           protocol: TCP
         - name: parti-http
           containerPort: 5103
-          protocol: TCP
-        - name: parti-stream
-          containerPort: 5104
           protocol: TCP
         startupProbe:
           httpGet:
@@ -423,6 +419,11 @@ spec:
         restartPolicy: Always
         ports:
         - containerPort: 9000
+        lifecycle:
+          preStop:
+            httpGet:
+              path: /wait-for-drain?pause=true&begin=67f4aba8f33d62c6
+              port: 5103
       containers:
       - name: app
         image: example/orders:2
@@ -461,6 +462,11 @@ spec:
         image: example/proxy:1
         ports:
         - containerPort: 8080
+        lifecycle:
+          preStop:
+            httpGet:
+              path: /wait-for-drain?pause=true&begin=67f4aba8f33d62c6
+              port: 5103
         env:
         - name: PARTI_ADDRESS
           value: 127.0.0.1:5100

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/component: config
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: e7fea52d6045684a
+    parti.dev/spec-hash: cb9db72f81f17a19
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -24,7 +24,6 @@ data:
     data_dir: /var/lib/parti/member
     app_address: 127.0.0.1:5100
     peer_address: 0.0.0.0:5101
-    peer_stream_address: 0.0.0.0:5104
     admin_address: 0.0.0.0:5102
     http_address: 0.0.0.0:5103
     join:
@@ -55,7 +54,7 @@ metadata:
     app.kubernetes.io/component: peers
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: be2e65b9509b9a09
+    parti.dev/spec-hash: e0f12535a8452026
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -72,11 +71,6 @@ spec:
   - name: parti-peer
     port: 5101
     targetPort: 5101
-    protocol: TCP
-    appProtocol: tcp
-  - name: parti-stream
-    port: 5104
-    targetPort: 5104
     protocol: TCP
     appProtocol: tcp
 ---
@@ -185,7 +179,7 @@ metadata:
     app.kubernetes.io/component: members
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: c6bf728b86fb2fe5
+    parti.dev/spec-hash: 066afbbd0875158b
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -239,9 +233,6 @@ spec:
           protocol: TCP
         - name: parti-http
           containerPort: 5103
-          protocol: TCP
-        - name: parti-stream
-          containerPort: 5104
           protocol: TCP
         startupProbe:
           httpGet:
@@ -338,7 +329,8 @@ spec:
         app.kubernetes.io/component: member
         app.kubernetes.io/managed-by: parti-operator
       annotations:
-        parti.dev/config-hash: 6eead872d963a0aa
+        parti.dev/config-hash: 9cc33bf1cd196fa6
+        kubectl.kubernetes.io/default-container: app
   volumeClaimTemplates:
   - metadata:
       name: parti-data
