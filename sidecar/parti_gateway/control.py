@@ -148,7 +148,7 @@ class ServerGone(_Message, frozen=True):
 
 
 class Left(_Message, frozen=True):
-    """No client is being served any more."""
+    """No client is being served any more, and the other gateways have closed their links."""
 
 
 class FinishedSpan(msgspec.Struct, frozen=True, array_like=True):

@@ -36,6 +36,7 @@ STALL_MS: Final = 60_000  # without progress in a request body, or in writing to
 TRICKLE_MS: Final = 1_000  # at `CLIENTS_MAX`, a body that pauses this long makes room
 LINGER_MS: Final = 2_000  # for a peer to close its side after the gateway has closed its own
 DISCARD_MS: Final = 30_000  # a refused client may go on sending this long, to then read its answer
+LINKS_CLOSED_MS: Final = 5_000  # for other gateways to close their links to one that is leaving
 CLOSE_MS: Final = 1_000  # for a WebSocket client to answer Close 1012
 LEASE_MARGIN_MS: Final = 100  # the gateway treats the lease as ending this much earlier
 LONG_RESPONSE_MS: Final = 100  # an older response makes an announced move wait

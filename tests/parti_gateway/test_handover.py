@@ -234,6 +234,62 @@ async def test_requests_pass_through_a_stopping_origin_until_its_deadline(rig, c
     assert rig.origin.noticed(control.Left)
 
 
+async def leave_unnoticed(rig, until_ms: int = FOREVER_MS):
+    """Let the owner leave, which no table shows; return the origin's link to it."""
+    client = await rig.origin.send("/docs/a")
+    (await rig.owner.receive())[0].send(response())
+    await client.read_response()
+    link = rig.origin.gateway.dispatcher.links.up[rig.owner.member]
+    rig.revoke()
+    rig.owner.apply(control.Leave(until_ms))
+    return link
+
+
+async def test_a_leaving_owner_rejects_late_requests_until_their_origin_closes_the_link(rig):
+    former, link = rig.owner, await leave_unnoticed(rig)
+    go_away, link.on_go_away = link.on_go_away, None  # as if the frame were delayed
+    for _ in range(4):
+        await rig.advance(1_000)
+    late = await rig.origin.send("/docs/a", "POST")
+    await rig.until_waiting()
+    assert not former.noticed(control.Left)
+
+    go_away()
+    rig.grant(rig.origin)
+    (await rig.origin.receive())[0].send(response())
+    assert (await late.read_response()).status == 200
+
+
+async def test_a_leaving_owner_needs_no_table_to_end_its_links_and_takes_no_new_one(rig, caplog):
+    former, links = rig.owner, rig.origin.gateway.dispatcher.links
+    await leave_unnoticed(rig)
+    await rig.until(lambda: former.member not in links.up)
+    await rig.origin.send("/docs/a", "POST")
+    await rig.until(lambda: rig.origin.noticed(control.LinkFailed))
+    assert (former.member in links.up, len(rig.origin.gateway.dispatcher.waiting)) == (False, 1)
+
+    for _ in range(2):
+        await rig.advance(LAST_BYTES_MS)
+    await rig.until(lambda: not former.gateway._inbound.up)
+    await rig.advance(QUIET_MS)
+    await rig.advance()
+    assert former.noticed(control.Left)
+    assert "not closed" not in caplog.text
+
+
+@pytest.mark.parametrize(("drain_ms", "waits_ms"), [(20_000, limits.LINKS_CLOSED_MS), (900, 900)])
+async def test_a_leaving_owner_waits_for_a_silent_origin_only_so_long(
+    rig, caplog, drain_ms, waits_ms
+):
+    (await leave_unnoticed(rig, rig.now_ms + drain_ms)).on_go_away = None
+    await rig.advance(1)
+    await rig.advance(waits_ms - 2)
+    assert not rig.owner.noticed(control.Left)
+    await rig.advance(1)
+    assert rig.owner.noticed(control.Left)
+    assert "not closed their links" in caplog.text
+
+
 async def test_a_draining_origin_keeps_no_connection_alive(rig):
     """Otherwise requests of local routes would still arrive when the pod's server has exited."""
     rig.origin.apply(control.Draining())

@@ -176,11 +176,11 @@ async def test_a_renewed_certificate_closes_no_websocket_but_a_removed_ca_does(t
             folder(tls.directory, ca, trusted=both)
             tls.reload_if_changed()
         await rig.websocket()
-        assert len(rig.owner.gateway._inbound) == 1, "a renewal needs no new link"
+        assert len(rig.owner.gateway._inbound.up) == 1, "a renewal needs no new link"
         folder(origin.directory, old_ca, trusted=both)
         origin.reload_if_changed()
         await rig.websocket()
-        assert len(rig.owner.gateway._inbound) == 2, "a new stream uses the other CA's certificate"
+        assert len(rig.owner.gateway._inbound.up) == 2, "a new stream uses the other CA"
         for _ in range(2):
             await rig.advance(60_000)
         server.send(frame(b"still open"))

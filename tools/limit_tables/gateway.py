@@ -145,6 +145,12 @@ GATEWAY = (
         "parti_gateway/test_links.py::test_an_owner_that_answers_no_handshake_is_dialled_again",
     ),
     row(
+        "The time for other gateways to close their links to a stopping pod",
+        span(gateway.LINKS_CLOSED_MS),
+        "The pod logs a warning and exits.",
+        "parti_gateway/test_handover.py::test_a_leaving_owner_waits_for_a_silent_origin_only_so_long",
+    ),
+    row(
         "The time for a health check of the server",
         span(PROBE_TIMEOUT_S * 1000),
         f"The check fails. After {FAILURES_MAX} failures in a row, the member stops serving.",

@@ -13,7 +13,7 @@ from typing import Protocol
 
 from parti_gateway.context import Context
 from parti_gateway.limits import BURST_BYTES_MAX, WINDOW_BYTES
-from parti_gateway.links.frames import ALL_FEATURES, Frame, Open
+from parti_gateway.links.frames import ALL_FEATURES, GO_AWAY, WHOLE_LINK, Frame, Open
 
 
 class StreamEnd(Protocol):
@@ -42,6 +42,7 @@ class Link(asyncio.Protocol, ABC):
         self.is_congested = False
         self.features = ALL_FEATURES  # those that both sides have
         self.accept: Callable[[Link, Open], None] | None = None  # set on the owner's side
+        self.on_go_away: Callable[[], None] | None = None  # set on the origin's side
         self._call_soon = asyncio.get_running_loop().call_soon
         self._opens: list[Open] = []
         self._frames: list[Frame] = []
@@ -112,6 +113,8 @@ class Link(asyncio.Protocol, ABC):
             end = ends.get(stream)
             if end is not None:
                 end.on_frame(kind, number, data)
+            elif stream == WHOLE_LINK and kind == GO_AWAY and self.on_go_away is not None:
+                self.on_go_away()
 
     def _delivered(self, size: int) -> None:
         """Apply the limit on buffers if that is due. It may cut any stream, and this link."""

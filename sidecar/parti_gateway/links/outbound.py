@@ -127,9 +127,11 @@ class OutboundLinks:
             self._health_of(member).opened(self._context.now_ms())
             self._links[link] = member
             self.up[member] = link
+            link.on_go_away = partial(self._retire, link, member)
             self._on_up()
             return
         self._links.pop(link, None)
+        link.on_go_away = None  # breaks a reference cycle
         if self.up.get(member) is link:
             self._broke(member, "the connection was closed")
 

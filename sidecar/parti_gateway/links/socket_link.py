@@ -45,6 +45,7 @@ class SocketLink(Link):
     ) -> None:
         super().__init__(context)
         self.is_up = self.is_closed = False
+        self.is_wanted: Callable[[], bool] | None = None  # asked before the handshake succeeds
         self._hello = hello  # None while this member is in no cluster
         self._on_change = on_change
         self._reader = PacketReader(_HELLO_BYTES_MAX)
@@ -67,6 +68,8 @@ class SocketLink(Link):
             for payload in self._reader.feed(data):
                 if self.is_up:
                     batches.append(_decode(payload))
+                elif self.is_wanted is not None and not self.is_wanted():
+                    self.close()
                 elif not self.is_closed:
                     self._check_hello(msgspec.msgpack.decode(payload, type=Hello))
         except (ValueError, msgspec.DecodeError) as error:

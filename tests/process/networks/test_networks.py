@@ -21,8 +21,7 @@ pytestmark = MARKS
 IN_CI = ("ipv6-dropped", "forgotten-connections", "detour")
 LONG = [name for name in SCENARIOS if name not in IN_CI]
 # Prefixes of the scenarios that saturate the cores or measure time.
-# `restarts` needs gateways that learn of a move before the former owner exits (see G7).
-ALONE = ("large-packets", "mtu", "restarts", "silent-third", "transfers", "zones")
+ALONE = ("large-packets", "mtu", "silent-third", "transfers", "zones")
 
 
 def long_case(name):
