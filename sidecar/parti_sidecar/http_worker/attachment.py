@@ -22,7 +22,7 @@ from parti_shard.owner.memory import ANY_FORMAT
 from parti_sidecar.config.settings import SidecarConfig, WorkerOrder
 from parti_sidecar.http_api.ownership import Ownership
 from parti_sidecar.http_worker.answers import Verdict
-from parti_sidecar.http_worker.calls import Call
+from parti_sidecar.http_worker.calls import POST, Call
 from parti_sidecar.http_worker.load import RequestLoad
 from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.http_worker.schedule import Schedule
@@ -215,6 +215,7 @@ class Attachment:
             if request is None:
                 break
             exchange = pool.send(*request, now_ms)
+            exchange.replies = request[0].method == POST
             self._load.sent(request[0], now_ms)
             if request[0].streamed:
                 self._streams.sent(request[0], exchange)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from http import HTTPStatus
 
 from parti_common.clocks import wall_clock_unix_ms
 from parti_http1.connection import Connection, Response
@@ -17,12 +18,18 @@ from parti_sidecar.http_worker.answers import (
 )
 from parti_sidecar.http_worker.event_stream import EventStream
 
+_UNFRAMED = (
+    b"the reply has neither a Content-Length nor chunked encoding, so a crash could have "
+    b"truncated it: send one of the two, or the status 204"
+)
+
 
 class Exchange(Response):
     """A request that has been sent on `connection`. `on_end` gets it once it has its answer."""
 
     events: EventStream | None = None  # set if the request accepts an event stream
     revokes = False  # the request is a DELETE, whose answer may carry memory
+    replies = True  # the request is a message, so the body of its answer reaches a caller
     _memory_format = ""
 
     def __init__(
@@ -68,11 +75,18 @@ class Exchange(Response):
         if self._memory_format and verdict is Verdict.OK:
             return self._memory_answer()
         cost, retry_after = self.headers.get(b"parti-cost", b""), self.headers.get(b"retry-after")
+        if not self.has_length and verdict is Verdict.OK and self._is_plain_reply():
+            return Answer(Verdict.FAILED, self.status, _UNFRAMED, cost=cost)
         if self.size_bytes > bytes_max and verdict is Verdict.OK:
             text = f"result of {self.size_bytes} bytes, limit {bytes_max}"
             return Answer(Verdict.TOO_LARGE, self.status, text.encode(), cost=cost)
         after = None if retry_after is None else retry_after_ms(retry_after, wall_clock_unix_ms())
         return Answer(verdict, self.status, b"".join(self.parts), after, cost=cost)
+
+    def _is_plain_reply(self) -> bool:
+        """Return whether the body is a message's reply. An event stream marks its own end."""
+        is_stream = self.events is not None and self.events.begun
+        return self.replies and not is_stream and self.status != HTTPStatus.NO_CONTENT
 
     def _memory_answer(self) -> Answer:
         """Return a successful answer to DELETE. A body without a length is no memory, because a

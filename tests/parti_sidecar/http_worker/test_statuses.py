@@ -229,7 +229,7 @@ async def test_a_senders_deadline_affects_neither_epoch_nor_order() -> None:
 @pytest.mark.parametrize(
     "raw",
     [
-        b"HTTP/1.0 200 OK\r\n\r\nhi",
+        b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nhi",
         b"HTTP/1.1 200 OK\nContent-Length: 2\n\nhi",
         b"HTTP/1.1 103 Hints\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi",
         b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nh\r\n1\r\ni\r\n0\r\n\r\n",
@@ -243,6 +243,30 @@ async def test_responses_are_read_in_every_framing(raw: bytes) -> None:
         request.writer.write(raw)
         request.writer.close()
         assert await sent == Outcome(1, b"hi")
+
+
+@pytest.mark.parametrize("version", [b"1.0", b"1.1"])
+@pytest.mark.parametrize("body", [b"", b"balance: 1"])
+async def test_a_reply_whose_end_could_be_a_crash_fails(version: bytes, body: bytes) -> None:
+    async with running() as rig:
+        sent = rig.send(0, idempotent=True)
+        request = await rig.app.next()
+        request.writer.write(b"HTTP/%b 200 OK\r\n\r\n%b" % (version, body))
+        request.writer.close()
+        reason, executed, text = await failure_of(sent)
+        assert (reason, executed) == (Reason.HANDLER_FAILED, Executed.YES)
+        assert "Content-Length" in text
+
+
+async def test_a_response_without_a_reply_needs_no_length() -> None:
+    async with running(1, worker_partitions_path="/partitions") as rig:
+        sent = [rig.send(0), rig.send(0)]
+        for raw in (b"200 OK\r\n\r\nloaded", b"204 OK\r\n\r\n", b"500 Error\r\n\r\nbroken"):
+            request = await rig.app.next()
+            request.writer.write(b"HTTP/1.0 " + raw)
+            request.writer.close()
+        assert await sent[0] == Outcome(1, b"")
+        assert (await failure_of(sent[1]))[2] == "HTTP 500: broken"
 
 
 async def test_oversized_response_bodies_and_headers_fail_the_message() -> None:
