@@ -31,6 +31,7 @@ from parti_cli.dev.member_processes import (
     answers,
     end_orphans,
     processes_of,
+    run_stop_hook,
     runs,
     signal_parts,
 )
@@ -181,13 +182,15 @@ class DevCluster:
 
     def stop_gracefully(self, name: str, timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Send SIGTERM to the worker and the sidecar in turn, as Kubernetes does, and wait for
-        each.
+        each. An HTTP server cannot hand over its partitions, so its stop hook runs first.
         """
         deadline = time.monotonic() + timeout_s
         member = self.member(name)
-        parts = (Part.WORKER, Part.HOST, Part.SIDECAR)
-        # An HTTP worker cannot hand over its partitions, so its sidecar stops first.
-        for part in reversed(parts) if member.worker_port else parts:
+        if member.worker_port and runs(member.sidecar) and member.addresses.chosen:
+            signal_parts(self.files, member, Part.ALL, signal.SIGCONT)
+            if failure := run_stop_hook(member, timeout_s):
+                self._on_progress(f"{name} stops without a handover: {failure}")
+        for part in (Part.WORKER, Part.HOST, Part.SIDECAR):
             signal_parts(self.files, member, part, signal.SIGTERM)
             # Resume the process, since a frozen one cannot handle SIGTERM.
             signal_parts(self.files, member, part, signal.SIGCONT)

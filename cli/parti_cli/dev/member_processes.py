@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import http.client
 import signal
 import time
+from contextlib import closing
 from enum import StrEnum
 
 from parti_cli.dev.processes import (
@@ -16,7 +18,15 @@ from parti_cli.dev.processes import (
 )
 from parti_cli.dev.state import ClusterFiles, MemberState
 
-__all__ = ["Part", "answers", "end_orphans", "processes_of", "runs", "signal_parts"]
+__all__ = [
+    "Part",
+    "answers",
+    "end_orphans",
+    "processes_of",
+    "run_stop_hook",
+    "runs",
+    "signal_parts",
+]
 
 _POLL_S = 0.05
 
@@ -62,6 +72,20 @@ def signal_parts(
         # exit.
         for group in _worker_groups(files, member) - reached:
             signal_group(group, number)
+
+
+def run_stop_hook(member: MemberState, timeout_s: float) -> str:
+    """Begin the member's handover and wait for it, as a pod's preStop hook does.
+
+    Return why that failed, or "".
+    """
+    try:
+        with closing(http.client.HTTPConnection(member.addresses.http, timeout=timeout_s)) as hook:
+            hook.request("GET", "/wait-for-drain?begin=true")
+            status = hook.getresponse().status
+    except (OSError, http.client.HTTPException) as error:
+        return str(error)
+    return "" if status == http.HTTPStatus.OK else f"HTTP {status}"
 
 
 def end_orphans(files: ClusterFiles, member: MemberState, deadline: float) -> None:

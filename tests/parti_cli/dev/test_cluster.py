@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -189,6 +190,38 @@ def test_pause_and_resume_one_part(cluster: DevCluster) -> None:
     cluster.resume("m1")
     cluster.stop_gracefully("m1")
     assert cluster.running() == []
+
+
+_REPORTS_AT_SIGTERM = """
+import http.client, http.server, os, pathlib, signal, sys
+
+def report(*_arguments):
+    sidecar = http.client.HTTPConnection(os.environ["PARTI_URL"].removeprefix("http://"))
+    sidecar.request("GET", "/metrics")
+    pathlib.Path(sys.argv[1], os.environ["PARTI_MEMBER"]).write_bytes(sidecar.getresponse().read())
+    os._exit(0)
+
+signal.signal(signal.SIGTERM, report)
+address = "127.0.0.1", int(os.environ["PORT"])
+http.server.ThreadingHTTPServer(address, http.server.BaseHTTPRequestHandler).serve_forever()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.process
+def test_an_http_server_stops_after_the_handover_and_before_its_sidecar(tmp_path: Path) -> None:
+    worker = [sys.executable, "-c", _REPORTS_AT_SIGTERM, str(tmp_path)]
+    with DevCluster(tmp_path / "dev") as cluster:
+        cluster.up(2, partitions=4, worker=worker, http_path="/messages")
+        deadline = time.monotonic() + 30
+        while not cluster.status("m2").partitions_owned:
+            assert time.monotonic() < deadline
+            time.sleep(0.05)
+        cluster.pause("m2", Part.WORKER)
+        for name in ("m2", "m1"):  # the last member has no successor
+            cluster.stop_gracefully(name)
+            metrics = (tmp_path / name).read_text()
+            assert re.search(r"^parti_partitions_owned 0", metrics, re.MULTILINE)
 
 
 @pytest.mark.slow
