@@ -896,8 +896,8 @@ spec:
                     type: string
                     maxLength: 16
                     pattern: ^([0-9]+(ms|s|m|h))+$
-                    description: How long responses may continue once a move has begun; not set means
-                      5s.
+                    description: How long streams may continue once a move has begun; not set means 5s.
+                      Other requests get timeouts.handover, unless this is below 5s.
                     x-kubernetes-validations:
                     - rule: duration(self) >= duration('0s') && duration(self) <= duration('1h')
                       message: gateway.finishTime must lie between 0s and 1h
@@ -916,7 +916,8 @@ spec:
                     maxLength: 16
                     pattern: ^([0-9]+(ms|s|m|h))+$
                     description: 'How long a request waits for an owner. Not set: 10s, plus what finishTime
-                      and saveTime together have beyond 5500ms; an unset saveTime counts as 500ms.'
+                      and saveTime together have beyond 5500ms; an unset saveTime counts as 500ms. Unless
+                      finishTime is below 5s, that is raised to timeouts.handover plus 3s.'
                     x-kubernetes-validations:
                     - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
                       message: gateway.waitTime must lie between 1ms and 1h

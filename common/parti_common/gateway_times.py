@@ -16,17 +16,23 @@ WAIT_MS: Final = 10_000
 
 _RESERVED_SAVE_MS: Final = 500  # the part of the default save time that every handover has room for
 _WAIT_MARGIN_MS: Final = 4_500  # what the default wait leaves for a release and the next grant
+_GRANT_MS: Final = 3_000  # what it leaves for the next grant after a whole handover
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GatewayTimes:
     """The effective times of a gateway."""
 
-    finish_ms: int  # how long responses may continue once a move has begun
+    finish_ms: int  # how long streams may continue once a move has begun
     reserved_save_ms: int  # the part of the save time that a handover must have room for
     save_ms: int  # the whole save time, which the server gets as far as the deadlines allow
     wait_ms: int  # how long a request waits, for an owner or for a slot at the server
     extra_wait_ms: int  # how much longer than `wait_ms` it waits for an owner
+
+    @property
+    def extends_requests(self) -> bool:
+        """Whether requests get the handover timeout. A lowered finish time limits them too."""
+        return self.finish_ms >= FINISH_MS
 
     @property
     def closing_ms(self) -> int:
@@ -35,7 +41,11 @@ class GatewayTimes:
 
 
 def derive_gateway_times(
-    *, finish_ms: int | None = None, save_ms: int | None = None, wait_ms: int | None = None
+    *,
+    finish_ms: int | None = None,
+    save_ms: int | None = None,
+    wait_ms: int | None = None,
+    handover_ms: int = 0,
 ) -> GatewayTimes:
     """Return the effective times. None stands for a time that the user has not set.
 
@@ -44,13 +54,16 @@ def derive_gateway_times(
     lose data. Nothing is added to a wait that is too short even for the reserved part.
 
     The default wait grows until it outlasts a move. A given wait that equals the default does so
-    too, because `--print-config` writes that value.
+    too, because `--print-config` writes that value. For an owner, it also outlasts a request that
+    takes the whole `handover_ms`.
     """
     finish_ms = FINISH_MS if finish_ms is None else finish_ms
     reserved_ms, whole_ms = (_RESERVED_SAVE_MS, SAVE_MS) if save_ms is None else (save_ms, save_ms)
     extra_ms = 0
     if wait_ms is None or wait_ms == WAIT_MS:
         wait_ms = max(WAIT_MS, finish_ms + reserved_ms + _WAIT_MARGIN_MS)
+        if finish_ms >= FINISH_MS:
+            extra_ms = max(0, handover_ms + _GRANT_MS - wait_ms)
     elif wait_ms > reserved_ms:
         extra_ms = whole_ms - reserved_ms
     return GatewayTimes(

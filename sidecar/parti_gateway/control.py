@@ -78,13 +78,15 @@ class Start(_Message, frozen=True):
 class Revoke(_Message, frozen=True):
     """The order to stop admitting and close the epoch's connections; `Closed` confirms it.
 
-    The move began at `since_ms`. Connections that are still open at `until_ms` are reset.
+    The move began at `since_ms`. Connections that are still open at `until_ms` are reset. A request
+    that has not become a stream may last until `requests_until_ms`, if that is later.
     """
 
     partition: int
     epoch: int
     since_ms: int
     until_ms: int
+    requests_until_ms: int = 0
 
 
 class Located(_Message, frozen=True):

@@ -141,9 +141,9 @@ class Rig:
         owner.apply(control.Start(0, self.epoch))
         self.publish(owner)
 
-    def revoke(self, within_ms: int = 9_000, begun_ms_ago: int = 0) -> None:
+    def revoke(self, within_ms: int = 9_000, begun_ms_ago: int = 0, requests_ms: int = 0) -> None:
         """Revoke the epoch at its owner; the tables do not show that yet."""
-        times = self.now_ms - begun_ms_ago, self.now_ms + within_ms
+        times = self.now_ms - begun_ms_ago, self.now_ms + within_ms, self.now_ms + requests_ms
         self.owner.apply(control.Revoke(0, self.epoch, *times))
 
     async def advance(self, duration_ms: int = TICK_MS) -> None:

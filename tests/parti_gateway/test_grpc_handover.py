@@ -103,6 +103,20 @@ async def test_a_running_call_ends_the_finish_time_after_its_own_start(calls):
     assert (len(calls.server.streams), waiting.is_over) == (2, False)
 
 
+@pytest.mark.parametrize(("replies", "cut_at_ms"), [(False, 8_000), (True, 5_000)])
+async def test_a_call_gets_the_handover_until_a_reply_makes_it_a_stream(calls, replies, cut_at_ms):
+    call, served = await calls.begun()
+    served.headers(*RESPONSE)
+    if replies:
+        served.write(message(b"first"))
+        await calls.client.until(lambda: call.data)
+    calls.revoke(within_ms=5_000, requests_ms=8_000)
+    await calls.advance(cut_at_ms - 1)
+    assert not calls.owner.cuts()
+    await calls.advance(1)
+    assert await ending(call) == (UNAVAILABLE, "unknown")
+
+
 async def test_an_epoch_is_closed_only_after_its_resets_have_left(calls):
     _, served = await calls.begun()
     calls.revoke(within_ms=0)

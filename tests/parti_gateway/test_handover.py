@@ -81,6 +81,39 @@ async def test_a_stream_may_finish_in_time_and_is_reset_after_it(either_rig):
     assert rig.owner.cuts()["move"] == 1
 
 
+SIZED = b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc\r\n"
+
+
+@pytest.mark.parametrize(
+    ("method", "head", "head_at_ms", "cut_at_ms"),
+    [
+        ("POST", b"", 0, 13_000),
+        ("GET", b"", 0, 13_000),
+        ("GET", SIZED, 0, 13_000),
+        ("POST", STREAM, 0, 13_000),
+        ("GET", STREAM, 0, 5_000),
+        ("GET", STREAM, 3_000, 8_000),
+    ],
+)
+async def test_a_request_gets_the_handover_and_a_stream_only_the_finish_time(
+    either_rig, method, head, head_at_ms, cut_at_ms
+):
+    """The times count from the announcement of the move, which waits for 5 s in vain."""
+    rig = either_rig
+    client = await rig.origin.send("/docs/a", method)
+    server, _ = await rig.owner.receive()
+    await rig.advance(head_at_ms)
+    if head:
+        server.send(head)
+        await client.read_until(b"abc\r\n")
+    await rig.advance(4_999 - head_at_ms)
+    rig.revoke(within_ms=5_000, begun_ms_ago=4_999, requests_ms=8_001)
+    await rig.advance(cut_at_ms - 5_000)
+    assert not rig.owner.noticed(control.Closed)
+    await rig.advance(1)
+    assert rig.owner.noticed(control.Closed)
+
+
 async def test_a_long_response_delays_an_announced_move_and_has_then_used_its_time(rig):
     await rig.websocket()
     old, _ = await open_stream(rig)

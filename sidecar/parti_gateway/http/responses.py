@@ -75,6 +75,11 @@ class ResponseReader:
         self._chunked: ChunkedBody | None = None
         self._sends_chunks = False
 
+    @property
+    def lacks_length(self) -> bool:
+        """Whether the head, which has arrived, leaves open where the body ends."""
+        return self._remaining == _UNKNOWN
+
     def feed(self, data: bytes) -> bytes:
         """Return the body bytes in `data` as the client gets them. Raises MalformedError."""
         if not self.status:

@@ -49,6 +49,7 @@ class Delivery(OwnerEnd):
     __slots__ = (
         "_credit",
         "_is_answered",
+        "_is_get",
         "_is_read_paused",
         "_is_uploaded",
         "_is_writable",
@@ -71,6 +72,7 @@ class Delivery(OwnerEnd):
         self._stream = request.stream
         self._reader = ResponseReader(request.flags)
         self._is_answered = False  # the response is complete, but the body is still being written
+        self._is_get = request.data.startswith(b"GET ")
         self._queued = request.data  # what has arrived before admission
         self._is_uploaded = request.is_complete
         self._server: ServerConnection | None = None
@@ -212,11 +214,17 @@ class Delivery(OwnerEnd):
             self._link.send(self._stream, kind, reader.status, head + body)
             self._close(is_clean=True, stays_open=reader.stays_open)
         elif head:
-            if server.is_open:
-                acknowledge_at_once(server.transport)
-            self._send(frames.HEAD, reader.status, head + body)
+            self._begin_response(server, head + body)
         elif body:
             self._send(frames.DATA, 0, body)
+
+    def _begin_response(self, server: ServerConnection, first: bytes) -> None:
+        """Relay the start of a response whose rest has not arrived yet."""
+        if self._is_get and self._reader.lacks_length:  # a stream, which its client can reopen
+            self.streaming_ms = self._owner.context.now_ms()
+        if server.is_open:
+            acknowledge_at_once(server.transport)
+        self._send(frames.HEAD, self._reader.status, first)
 
     def _owes_body(self, server: ServerConnection) -> bool:
         """Return whether the server has accepted a request of which it has not got all bytes."""
@@ -277,8 +285,16 @@ class Delivery(OwnerEnd):
     # -- closing
 
     def cut_at_ms(self, finish_ms: int) -> int:
+        """Count from the start of the move, or from the request's own start if that is later.
+
+        A WebSocket has until the end, because it only begins to close with the revocation.
+        """
         assert self.held is not None
-        return self.held.deadline_ms(self.started_ms, finish_ms, is_tunnel=self.is_tunnel)
+        assert self.held.revoke is not None
+        if self.is_tunnel:
+            return self.held.revoke.until_ms
+        since_ms = max(self.held.revoke.since_ms, self.started_ms)
+        return self.held.deadline_ms(since_ms, self.streaming_ms, finish_ms)
 
     def wind_down(self) -> None:
         """React to a revocation: refuse a request that has not begun, and close a WebSocket."""

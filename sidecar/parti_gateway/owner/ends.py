@@ -18,12 +18,22 @@ from parti_gateway.owner.gate import HeldEpoch
 class OwnerEnd(ABC):
     """One stream at its owner. `held` is its epoch; None on a local route."""
 
-    __slots__ = ("expires_ms", "held", "is_abandoned", "is_open", "is_tunnel", "key", "started_ms")
+    __slots__ = (
+        "expires_ms",
+        "held",
+        "is_abandoned",
+        "is_open",
+        "is_tunnel",
+        "key",
+        "started_ms",
+        "streaming_ms",
+    )
 
     def __init__(self, key: bytes, held: HeldEpoch[OwnerEnd] | None) -> None:
         self.key = key
         self.held = held
         self.started_ms = 0  # 0 until admission
+        self.streaming_ms = 0  # since when its response may be endless; 0 for an ordinary request
         self.expires_ms = 0  # 0 without a deadline
         self.is_abandoned = False  # its origin has reset it
         self.is_open = True

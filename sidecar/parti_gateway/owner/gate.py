@@ -26,16 +26,17 @@ class HeldEpoch(Generic[Stream]):
         # The streams that have closed since the previous report, and how long they were open since.
         self.finished = self.finished_ms = 0
 
-    def deadline_ms(self, started_ms: int, finish_ms: int, *, is_tunnel: bool) -> int:
-        """Return when a stream of this revoked epoch is reset.
+    def deadline_ms(self, since_ms: int, streaming_ms: int, finish_ms: int) -> int:
+        """Return when a response of this revoked epoch is reset.
 
-        A response gets `finish_ms` from the start of the move, or from its own start if that is
-        later. A WebSocket has until the end, because it only begins to close with the revocation.
+        Each gets `finish_ms` from `since_ms`. A request will end, so it also gets what the handover
+        leaves. One that became a stream at `streaming_ms` may never end, and gets only `finish_ms`.
         """
         assert self.revoke is not None
-        if is_tunnel:
-            return self.revoke.until_ms
-        return min(max(self.revoke.since_ms, started_ms) + finish_ms, self.revoke.until_ms)
+        latest_ms = self.revoke.requests_until_ms
+        if streaming_ms:
+            latest_ms = min(latest_ms, streaming_ms + finish_ms)
+        return max(min(since_ms + finish_ms, self.revoke.until_ms), latest_ms)
 
 
 class Gate(Generic[Stream]):

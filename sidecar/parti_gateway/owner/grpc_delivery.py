@@ -48,7 +48,10 @@ _INCONCLUSIVE: Final = frozenset(
 )
 # The message for the client, by the reason under which a cut is counted.
 _CAUSES: Final = {
-    "move": "the key is moving to another owner, and the call had not ended within finishTime",
+    "move": (
+        "the key is moving to another owner, and the call had not ended within finishTime (for a "
+        "stream) or the handover timeout"
+    ),
     "lease_ended": "the owner has lost its lease",
     "server_lost": "the server has closed its connection",
     "bad_response": (
@@ -174,6 +177,8 @@ class GrpcDelivery(OwnerEnd):
         if isinstance(event, DataReceived):
             if event.data:
                 self._context.counts.server_has_answered = True
+                if not self.streaming_ms:  # a unary call ends with its first reply
+                    self.streaming_ms = self._context.now_ms()
                 # Not at the headers, which some servers send before they begin to work.
                 self._owner.answered(self)
                 link.send(self._link_stream, frames.DATA, 0, event.data)
@@ -241,8 +246,7 @@ class GrpcDelivery(OwnerEnd):
     def cut_at_ms(self, finish_ms: int) -> int:
         """Count from the call's own start, so that endless streams do not hold up a split."""
         assert self.held is not None
-        assert self.held.revoke is not None
-        due_ms = min(self.started_ms + finish_ms, self.held.revoke.until_ms)
+        due_ms = self.held.deadline_ms(self.started_ms, self.streaming_ms, finish_ms)
         return due_ms if self.is_open else max(due_ms, self._closed_ms) + FLUSH_MS
 
     def wind_down(self) -> None:

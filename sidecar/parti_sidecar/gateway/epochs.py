@@ -107,20 +107,22 @@ class Epochs:
         if owned.stage not in (Stage.SERVING, Stage.CLOSING):
             return
         until_ms = now_ms + max(times.finish_ms, 2 * CLOSE_MS)
-        overdue_ms = until_ms + UNHURRIED_MS
+        overdue_ms, requests_until_ms = until_ms + UNHURRIED_MS, 0
         if within_ms is not None:
             latest_ms = within_ms - times.reserved_save_ms - KILL_MARGIN_MS
             overdue_ms = now_ms + max(latest_ms, min(CONFIRM_MS, within_ms * 3 // 4))
             until_ms = min(until_ms, overdue_ms - CONFIRM_MS)
             owned.deadline_ms = now_ms + within_ms - KILL_MARGIN_MS
             overdue_ms = max(owned.deadline_ms - times.save_ms, until_ms + CONFIRM_MS)
-        self._close(owned, owned.announced_ms or now_ms, until_ms, overdue_ms)
+            requests_until_ms = self._requests_until_ms(owned)
+        since_ms = owned.announced_ms or now_ms
+        self._close(owned, overdue_ms, since_ms, until_ms, requests_until_ms)
 
     def cancel(self, owned: Owned, now_ms: int) -> None:
         """End an epoch at once, without DELETE: saving now could overwrite a new owner's state."""
         owned.is_cancelled = True
         if owned.stage in (Stage.SERVING, Stage.CLOSING):
-            self._close(owned, 0, 0, now_ms + UNHURRIED_MS)
+            self._close(owned, now_ms + UNHURRIED_MS, 0, 0, 0)
         else:
             self._release(owned)
 
@@ -169,6 +171,15 @@ class Epochs:
                 self._release(owned)
         return any(owned.stage is Stage.CLOSING for owned in due)
 
+    def _requests_until_ms(self, owned: Owned) -> int:
+        """Return until when requests can run without taking time from the save or a drain."""
+        if not self._times.extends_requests:
+            return 0
+        released_ms = owned.deadline_ms
+        if self._drained_ms:
+            released_ms = min(released_ms, self._next_moves_ms())
+        return released_ms - self._times.save_ms - CONFIRM_MS
+
     def _next_moves_ms(self) -> int:
         """Return when the running moves must end so that all others fit into the drain."""
         rounds = (len(self.owned) - 1) // self._moves_at_once
@@ -194,9 +205,12 @@ class Epochs:
         self.orders.append(control.Start(owned.partition, owned.epoch))
         self.report.started.append((owned.partition, owned.epoch))
 
-    def _close(self, owned: Owned, since_ms: int, until_ms: int, overdue_ms: int) -> None:
+    def _close(
+        self, owned: Owned, overdue_ms: int, since_ms: int, until_ms: int, requests_until_ms: int
+    ) -> None:
         self._enter(owned, Stage.CLOSING, overdue_ms)
-        self.orders.append(control.Revoke(owned.partition, owned.epoch, since_ms, until_ms))
+        times_ms = since_ms, until_ms, requests_until_ms
+        self.orders.append(control.Revoke(owned.partition, owned.epoch, *times_ms))
 
     def _finish(self, owned: Owned) -> None:
         if self._settings.gateway_partitions_path:

@@ -145,7 +145,7 @@ class GatewayService:
             server_socket=endpoint.socket if endpoint else "",
             finish_ms=config.gateway_finish_ms,
             wait_ms=config.gateway_times.wait_ms,
-            extra_wait_ms=config.gateway_times.extra_wait_ms,
+            extra_wait_ms=config.gateway_times_for(config.handover_ms).extra_wait_ms,
             evict_path=config.gateway_evict_path,
             partitions_path=config.gateway_partitions_path,
             requests_max=config.gateway_requests_max,

@@ -32,7 +32,7 @@ def assigned(*, was_released: bool = True, **settings):
 def test_the_release_follows_the_last_connection_by_the_save_time(save_ms, used_ms, waits_ms):
     epochs, owned = assigned(gateway_save_ms=save_ms)
     epochs.revoke(owned, NOW, HANDOVER_MS)
-    assert epochs.orders == [Start(7, 3), Revoke(7, 3, NOW, NOW + 5_000)]
+    assert epochs.orders == [Start(7, 3), Revoke(7, 3, NOW, NOW + 5_000, NOW + 9_250 - save_ms)]
     assert not epochs.report.released
     epochs.closed(Closed(7, 3, used_ms), NOW)
     epochs.tick(NOW + waits_ms - 1)
@@ -126,6 +126,30 @@ def test_the_server_has_its_save_time_also_if_the_gateway_process_hangs(save_ms)
     epochs.revoke(owned, NOW, HANDOVER_MS)
     assert epochs.orders[-1].until_ms == NOW + 5_000
     assert epochs.tick(NOW + HANDOVER_MS - save_ms - 100)
+
+
+@pytest.mark.parametrize(
+    ("settings", "within_ms", "drain_ms", "until_ms"),
+    [
+        ({}, HANDOVER_MS, None, 8_000),
+        ({}, 60_000, None, 58_000),
+        ({"gateway_finish_ms": 6_000}, HANDOVER_MS, None, 8_000),
+        ({"gateway_save_ms": 3_000}, HANDOVER_MS, None, 6_250),
+        ({}, HANDOVER_MS, 20_000, 8_000),
+        ({}, HANDOVER_MS, 7_000, 2_250),
+        ({"gateway_finish_ms": 4_000}, HANDOVER_MS, None, None),
+        ({}, None, None, None),
+    ],
+)
+def test_requests_get_what_the_save_and_a_drain_leave_of_the_handover(
+    settings, within_ms, drain_ms, until_ms
+):
+    epochs, owned = assigned(**settings)
+    if drain_ms:
+        epochs.drain(NOW + drain_ms, 16)
+    epochs.revoke(owned, NOW, within_ms)
+    assert epochs.orders[-1].requests_until_ms == (NOW + until_ms if until_ms else 0)
+    assert not epochs.tick(NOW + (until_ms or 0) + 400), "the confirmation is not overdue"
 
 
 def test_the_finish_time_counts_from_the_announcement():

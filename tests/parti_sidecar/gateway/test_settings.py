@@ -76,6 +76,9 @@ def test_paths_and_routes_must_fit_the_protocol(flags, named):
         (["--gateway-wait-ms=1s"], (1_000, 1_750)),
         (["--gateway-wait-ms=1s", "--gateway-save-ms=1250"], (1_000, 1_000)),
         (["--gateway-finish-ms=8s"], (13_000, 13_000)),
+        ([], (10_000, 13_000)),
+        (["--handover-ms=15s"], (10_000, 18_000)),
+        (["--handover-ms=15s", "--gateway-finish-ms=1s"], (10_000, 10_000)),
     ],
 )
 def test_the_gateway_process_gets_the_derived_waits(flags, waits_ms):
