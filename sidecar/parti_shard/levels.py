@@ -41,11 +41,8 @@ LEVELS: Final = {
         "0.3",
         (
             "moves are announced, and owners release in a quiet moment",
-            "replies can be streamed",
             "memory can be handed from owner to owner",
             "load can be measured by handler time or by charges",
-            "frames of messages and results between members are packed",
-            "members exchange their frames over gRPC streams",
         ),
     ),
     4: Level(

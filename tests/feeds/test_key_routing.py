@@ -11,7 +11,6 @@ import pytest
 import parti
 from parti.feeds import Feed, FeedMessage, SourceError
 from parti.feeds._hashes import fnv1a
-from parti.feeds._key_routing import count_in
 from parti.nats import NatsStream
 from parti.testing import FakeSidecar
 from tests.feeds.memory import Memory, Seen
@@ -84,13 +83,6 @@ async def test_source_send_reaches_the_partition_of_the_records_across_splits(
         await seen.wait(30 * len(steps))
     assert steps == {key: ["in", "out"] * 60 for key in steps}
     assert seen.by_key() == {key: list(range(30)) for key in steps}
-
-
-def test_the_count_comes_from_the_field_or_from_the_sentence_of_0_2() -> None:
-    invalid = parti.Reason.INVALID_ARGUMENT
-    assert count_in(parti.NotExecuted("any text", invalid, partitions=8)) == 8
-    assert count_in(parti.NotExecuted("feed a runs this key in partition 1 of 4", invalid)) == 4
-    assert count_in(parti.NotExecuted("any text", invalid)) == 0
 
 
 async def test_feeds_with_different_hashes_are_refused(sidecar: FakeSidecar) -> None:

@@ -46,11 +46,15 @@ class Sidecar:
     async def run_stream(self, worker, _kind, first):
         self._worker, self.hello = worker, app_pb2.WorkerFrame.FromString(first).hello
         welcome = app_pb2.Welcome(
-            protocol_version=1, cluster_id="test", partitions=1, payload_bytes_max=1 << 20
+            protocol_version=1,
+            cluster_id="test",
+            partitions=1,
+            payload_bytes_max=1 << 20,
+            streams_max=1,
         )
         lease = app_pb2.Lease(until_boottime_ms=FOR_EVER_MS, written_boottime_ms=now_ms())
         worker.opened(self, app_pb2.SidecarFrame(welcome=welcome, lease=lease).SerializeToString())
-        self._tell(assign=[app_pb2.Assign(partition=0, epoch=1)])
+        self._tell(assign=[app_pb2.Assign(partition=0, epoch=1, partitions=1)])
         while not self._closed:
             await self._woken.wait()
             self._woken.clear()

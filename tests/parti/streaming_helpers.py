@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 
 import parti
 from parti.testing import FakeSidecar
-from parti_shard import limits as shard_limits
 from tests.parti_sidecar.stub_sidecar import FakeCluster
 
 KIB = bytes(1_024)
@@ -74,8 +73,6 @@ async def _sidecars(kind: str) -> AsyncIterator[tuple[str, str, FakeCluster | No
     cluster = FakeCluster(2, partitions=1)
     await cluster.start()
     try:
-        for node in cluster.nodes:
-            node.sidecar.table.level = shard_limits.STREAMS_LEVEL
         origin, owner = cluster.nodes
         cluster.grant(0, owner.sidecar)
         yield origin.bound.app, owner.bound.app, cluster

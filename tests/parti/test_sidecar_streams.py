@@ -28,7 +28,13 @@ from tests.support.waiting import until
 Script = Callable[[RawStream], Coroutine[Any, Any, None]]
 
 WELCOME = app_pb2.Welcome(
-    protocol_version=1, partitions=4, payload_bytes_max=1_000, in_flight_max=10
+    protocol_version=1,
+    partitions=4,
+    payload_bytes_max=1_000,
+    in_flight_max=10,
+    key_bytes_max=100,
+    headers_bytes_max=1_000,
+    streams_max=10,
 )
 CLIENT = frame(ACCEPTED, app_pb2.ResultFrame(welcome=WELCOME).SerializeToString())
 WORKER = frame(ACCEPTED, app_pb2.SidecarFrame(welcome=WELCOME).SerializeToString())
@@ -283,12 +289,22 @@ async def test_streams_are_dialled_at_the_host_of_the_address(host: str) -> None
     await node.stop()
 
 
-async def test_a_sidecar_older_than_the_sdk_gives_a_clear_error() -> None:
+async def test_a_server_that_lacks_the_sidecars_methods_is_refused() -> None:
     server = grpc.aio.server()
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     async with parti.Client(f"127.0.0.1:{port}") as client:
-        with pytest.raises(NotExecuted, match="older than this SDK") as caught:
+        with pytest.raises(NotExecuted, match="UNIMPLEMENTED") as caught:
             await client.ready(5)
         assert caught.value.reason is Reason.PROTOCOL_VERSION
     await server.stop(None)
+
+
+async def test_a_sidecar_without_streamed_replies_is_too_old(monkeypatch) -> None:
+    welcome = app_pb2.ResultFrame(welcome=WELCOME)
+    welcome.welcome.ClearField("streams_max")
+    old = _says(frame(ACCEPTED, welcome.SerializeToString()))
+    async with _sidecar(monkeypatch, old), parti.Client("x:1") as client:
+        with pytest.raises(NotExecuted, match=r"to parti 0\.14 first") as caught:
+            await client.ready(5)
+        assert caught.value.reason is Reason.PROTOCOL_VERSION

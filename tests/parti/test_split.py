@@ -12,9 +12,7 @@ from typing import Any
 import pytest
 
 import parti
-from parti._serving.lineage import lineage_of
 from parti.testing import FakeSidecar
-from parti_proto import app_pb2
 
 DOCS = Path(__file__).parents[2] / "docs"
 
@@ -73,10 +71,6 @@ def test_only_a_callback_that_names_the_lineage_follows_splits() -> None:
     callbacks: list[Any] = [None, lambda _p, _e, lineage: lineage, lambda _p, _e, own=1: own, max]
     sent = [parti.Worker(nothing, on_assigned=one)._hello().follows_splits for one in callbacks]
     assert sent == [True, True, False, False]
-
-
-def test_a_0_1_sidecar_reports_the_count_only_in_its_welcome() -> None:
-    assert lineage_of(app_pb2.Assign(partition=3, epoch=1), 64) == parti.Lineage(3, (64,))
 
 
 async def test_a_child_waits_for_its_parent_that_was_cut_off(sidecar: FakeSidecar) -> None:

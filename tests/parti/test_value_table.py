@@ -16,7 +16,6 @@ import parti
 from parti import Client, EntityWorker, HandlerFailed, NotExecuted, Worker
 from parti.entities.stores.sqlite import MemoryStore
 from parti.testing import FakeSidecar, run_handler
-from parti_shard.limits import STREAMS_LEVEL
 from tests.parti import real_sidecar
 from tests.parti.value_rows import (
     DATA,
@@ -67,7 +66,7 @@ def unencodable():
 @pytest.fixture(params=["real", "fake"])
 async def rig(request, monkeypatch, tmp_path):
     is_real = request.param == "real"
-    settings = {"partitions": 4, "initial_level": STREAMS_LEVEL, "lease_ttl_ms": 10_000}
+    settings = {"partitions": 4, "lease_ttl_ms": 10_000}
     started = real_sidecar.sidecar(monkeypatch, **settings) if is_real else None
     async with started or FakeSidecar(partitions=4) as sidecar, Client(sidecar.address) as client:
         yield Rig(client, f"sqlite:///{tmp_path}/entities.db")

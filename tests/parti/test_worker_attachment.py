@@ -231,7 +231,9 @@ async def test_same_epoch_assigned_twice_ends_the_attachment(
         await sidecar.wait_started()
         stream = sidecar._worker
         assert stream is not None
-        stream.send(app_pb2.SidecarFrame(assign=[app_pb2.Assign(partition=0, epoch=1)]))
+        stream.send(
+            app_pb2.SidecarFrame(assign=[app_pb2.Assign(partition=0, epoch=1, partitions=1)])
+        )
         await eventually(lambda: worker.counts.attaches == 2)
 
 

@@ -386,9 +386,9 @@ async def test_epoch_cut_while_it_waits_does_not_let_its_successor_pass(
             await first
         attachment = worker._attachment
         assert attachment is not None
-        attachment.assignments.assign(app_pb2.Assign(partition=0, epoch=2))
+        attachment.assignments.assign(app_pb2.Assign(partition=0, epoch=2, partitions=1))
         attachment.assignments.cancel(0, 2)
-        attachment.assignments.assign(app_pb2.Assign(partition=0, epoch=3))
+        attachment.assignments.assign(app_pb2.Assign(partition=0, epoch=3, partitions=1))
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.05):
                 await eventually(lambda: 0 in worker.partitions)

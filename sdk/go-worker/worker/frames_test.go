@@ -58,6 +58,10 @@ type sidecar struct {
 func (s *sidecar) Attach(stream pb.Worker_AttachServer) error         { return play(stream, s.workers) }
 func (s *sidecar) SendStream(stream pb.Router_SendStreamServer) error { return play(stream, s.senders) }
 
+func (*sidecar) StreamAddress(context.Context, *pb.StreamAddressRequest) (*pb.StreamAddressReply, error) {
+	return &pb.StreamAddressReply{}, nil
+}
+
 func newSidecar(t *testing.T) *sidecar {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)

@@ -14,8 +14,6 @@ import (
 
 	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // duplex is a stream of gRPC or a frameStream. One goroutine at a time may send, and one receive.
@@ -76,7 +74,7 @@ func dialSocket(ctx context.Context, conn *grpc.ClientConn) (net.Conn, error) {
 		return nil, nil
 	}
 	address, err := pb.NewRouterClient(conn).StreamAddress(ctx, &pb.StreamAddressRequest{})
-	if err != nil && status.Code(err) != codes.Unimplemented {
+	if err != nil {
 		return nil, err
 	}
 	if address.GetAbstractName() == "" {

@@ -44,6 +44,11 @@ type routerService struct {
 	*Sandbox
 }
 
+// StreamAddress names no socket, so that streams use gRPC.
+func (routerService) StreamAddress(context.Context, *pb.StreamAddressRequest) (*pb.StreamAddressReply, error) {
+	return &pb.StreamAddressReply{}, nil
+}
+
 func (s routerService) SendStream(stream pb.Router_SendStreamServer) error {
 	var writing sync.Mutex
 	var answering sync.WaitGroup

@@ -181,8 +181,7 @@ func (c *Client) subscribe(ctx context.Context, r request, last string, yield fu
 		first := true
 		err := c.eachChunk(ctx, r, func(e rawEvent) bool {
 			// A new subscription begins with the current result, which is new unless its id is the last
-			// one. The id includes the state's revision; a sidecar of 0.3 sends none.
-			e.ID = cmp.Or(e.ID, string(e.Value))
+			// one. The id includes the state's revision.
 			known := first && e.ID == last
 			first, last = false, e.ID
 			return known || yield(e)

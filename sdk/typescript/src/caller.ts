@@ -30,12 +30,10 @@ export interface Parent {
   readonly leftMs: number;
   readonly environment: { caller: () => Caller };
   gotUndefined: boolean;
-  /** Copies before 0.8 lack these two. */
-  callCount?: number;
+  callCount: number;
   cutOff?: PartiError;
   derivedId(kind: string, method: string, key: string): string;
-  /** Copies of 0.4 lack it. */
-  placeOf?(kind: string, method: string, key: string): Place;
+  placeOf(kind: string, method: string, key: string): Place;
   interrupt(error: unknown): void;
 }
 
@@ -111,7 +109,7 @@ export abstract class Caller {
         const parent = outer();
         const call = prepare({ kind: kind.name, method, key }, args, given, parent);
         const counted = call.depth && !given.id && mode !== "shared" && mode !== "watch";
-        const place = counted ? parent?.placeOf?.(kind.name, method, key) : undefined;
+        const place = counted ? parent?.placeOf(kind.name, method, key) : undefined;
         return { ...call, keepsUndefined, generated, place, shared: mode === "shared" };
       };
       if (mode !== "stream" && mode !== "watch") {
@@ -233,7 +231,7 @@ function prepare(
     const remedy = "use c.tell(), or read it from a shared method";
     throw new Error(`the turn ${outer.title} cannot wait for ${kind}.${method}: ${remedy}`);
   }
-  outer.callCount = (outer.callCount ?? 0) + 1;
+  outer.callCount += 1;
   return {
     ...call,
     id: o.id ?? outer.derivedId(kind, method, key),

@@ -172,9 +172,9 @@ export class Client extends Caller {
     for (;;) {
       let answered = false;
       try {
-        for await (const { data, id = JSON.stringify(data) } of this.#events(call, died)) {
+        for await (const { data, id = "" } of this.#events(call, died)) {
           // Each subscription begins with the latest result. Its id changes with the state, also
-          // if the result does not; older sidecars send no id.
+          // if the result does not.
           const value = data.undefined && call.keepsUndefined ? undefined : data.chunk;
           if (answered || id !== last) yield { id, value, first: false };
           [answered, last] = [true, id];

@@ -131,9 +131,7 @@ async def test_a_role_without_the_right_to_create_needs_the_schema_prepared(post
 
 
 async def as_in_release_0_4(url):
-    sql = (
-        resources.files("parti.entities.stores") / "postgres_0_3.sql"
-    ).read_text()  # under the former name
+    sql = (resources.files("parti.entities.stores") / "postgres_routines.sql").read_text()
     sql = sql.replace("'enable_sort', 'on'", "'enable_sort', 'off'")
     await execute(url, f"{sql} COMMENT ON PROCEDURE parti_run_commit IS NULL")
 

@@ -54,19 +54,6 @@ def test_pauses_double_up_to_a_second_and_leave_time_for_the_attempt() -> None:
     assert now_s > 108.8
 
 
-@pytest.mark.parametrize(("timeout_s", "most"), [(10, 21), (60, 55)])
-def test_a_slow_entity_is_asked_rarely_but_until_near_the_deadline(
-    timeout_s: int, most: int
-) -> None:
-    slow = failure_in("this entity is slow, and 64 calls wait for it", None)
-    attempts, times_s = Attempts(0, timeout_s), [0.0]
-    while (pause_s := attempts.pause_after(slow, times_s[-1])) is not None:
-        times_s.append(times_s[-1] + pause_s)
-    assert times_s[1] >= 0.5
-    assert len(times_s) <= most
-    assert timeout_s - 1.1 <= times_s[-1] <= timeout_s - ATTEMPT_S_MIN
-
-
 def test_a_call_with_a_long_timeout_never_forgets_a_death():
     attempts = Attempts(0, 3_600)
     death = Failure(Reason.WORKER_LOST, Executed.UNKNOWN, "", worker_died=True)

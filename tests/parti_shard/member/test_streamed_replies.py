@@ -323,15 +323,11 @@ def test_streams_beyond_the_limit_are_refused_until_one_ends() -> None:
 
 
 @pytest.mark.parametrize("level", [1, 2])
-def test_streams_are_refused_below_level_3(level: int) -> None:
+def test_replies_are_streamed_at_every_level(level: int) -> None:
     bench = linked()
     bench.table.level = level
     bench.send(streamed())
-    batch = bench.router.take_client(CLIENT)
-    assert batch is not None
-    assert described(batch) == {1: "CONFLICT/NO"}
-    assert f"level {level}" in batch.failures[0].message
-    assert bench.forwarded() == []
+    assert bench.forwarded() == [(1, b"ask")]
 
 
 def test_an_open_stream_does_not_hold_up_the_retry_of_a_refused_message() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from parti_shard.errors import Reason
 from parti_shard.ids import WorkerId
@@ -38,11 +37,10 @@ def test_three_failed_starts_are_reported_with_the_last_error() -> None:
 def test_a_refusal_says_in_a_field_that_the_worker_is_its_cause() -> None:
     bench = serving()
     gate = bench.router._gate
-    assert not gate.refusal(Reason.NO_WORKER, 0).is_refusal_by_worker()
+    assert not gate.refusal(Reason.NO_WORKER, 0).worker_refuses
     fails(bench, 3)
     received = failure_from(detail_of(gate.refusal(Reason.NO_WORKER, 0)))
-    assert replace(received, message="other words").is_refusal_by_worker()
-    assert replace(received, worker_refuses=False).is_refusal_by_worker(), "as 0.8 sends it"
+    assert received.worker_refuses
 
 
 def taken(bench: Bench) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from parti_common.version import VERSION
 from parti_proto import admin_pb2
 from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
@@ -15,6 +16,8 @@ from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.admin_api.levels import level_reply, raise_ordered
 from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.membership import initial_state
+from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.running.peers import PeerHandshake
 from tests.parti_sidecar.driver_harness import DriverHarness, Run, applicant, drivers
 from tests.support.memory_storage import MemoryStorage
@@ -85,6 +88,37 @@ async def test_a_member_below_the_level_is_refused_with_the_version_to_run(
     with pytest.raises(PartiError, match=WORDS):
         run.driver.peer_answered(TWO, 1)
     run.driver.peer_answered(TWO, 2)
+
+
+@pytest.mark.parametrize(
+    ("last", "is_refused"),
+    [
+        ("0.1.0", True),
+        ("0.9.0", True),
+        ("0.13.2", True),
+        ("0.14.0", False),
+        ("0.100.0", False),
+        ("1.2.0", False),
+    ],
+)
+async def test_a_member_that_names_no_version_is_judged_by_its_last_session(
+    harness, monkeypatch, caplog, last, is_refused
+) -> None:
+    run = await harness.found()
+    monkeypatch.setattr(initial_state, "VERSION", last)
+    other = await harness.start(2, join=("127.0.0.1:6001",))
+    await until(lambda: not other.driver.why_not_ready())
+    unnamed = hello(ME, TWO, NEWEST_LEVEL)
+    for _ in range(2):
+        failure = run.driver.check_handshake(unnamed)
+        assert (failure is not None) == is_refused
+    assert caplog.text.count("refused a member of an old release") == is_refused
+    if is_refused:
+        assert failure.reason is Reason.PROTOCOL_VERSION
+        assert f"m2 last ran parti {last}" in failure.message
+        assert "0.14 first" in failure.message
+    assert LocalPeer("c", TWO, "").handshake(ME).version == VERSION
+    assert run.driver.check_handshake(msgspec.structs.replace(unnamed, version=VERSION)) is None
 
 
 async def test_a_refused_raise_names_the_blocking_members(harness: DriverHarness) -> None:

@@ -183,8 +183,7 @@ def test_the_page_blames_a_dead_member_and_not_the_links_to_it(has_session, owne
         MemberRow(f"m{n}", f"{n:016x}", "", "voter", n == 1, "ready", count, n == 1 or has_session)
         for n, count in enumerate(owned, 1)
     )
-    of_0_8 = {"kind": "link fails", "text": "the link to m2 cannot be opened"}
-    link = {"problems": [of_0_8, {"kind": "link fails", "text": "other words", "peer": "m2"}]}
+    link = {"problems": [{"kind": "link fails", "text": "other words", "peer": "m2"}]}
     alive = {"member_id": 1, "name": "m1", "traffic": {}, "worker_attached": True, "health": link}
     silent = {"member_id": 2, "name": "m2", "health": unanswered("m1")}
     traffic = admin_pb2.GetTrafficReply(members=[alive, silent])

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from parti_common.net.addresses import split_address
 from parti_shard.errors import Executed, PartiError, Reason
 from parti_shard.ids import BY_KEY
-from parti_shard.limits import STREAM_WINDOW_BYTES, STREAMS_LEVEL
+from parti_shard.limits import STREAM_WINDOW_BYTES
 from parti_sidecar.app_api import reply_stream
 from parti_sidecar.app_api.reply_stream import ReplyStream
 from parti_sidecar.app_api.unary_values import SendRequest
@@ -36,7 +36,6 @@ def part(data: bytes) -> bytes:
 @asynccontextmanager
 async def streaming(**settings: Any) -> AsyncIterator[Rig]:
     async with running(**settings) as rig, asyncio.timeout(60):
-        rig.table.level = STREAMS_LEVEL
         yield rig
 
 
@@ -102,10 +101,6 @@ async def test_a_failure_before_the_first_chunk_has_the_status_of_a_send() -> No
             assert (response.line[:3], response.headers["parti-executed"]) == ("502", "yes")
         async with asked(rig, "key=a&partition=1") as ends:
             assert (await Received.read(*ends)).line[:3] == "400"
-        rig.table.level = 2
-        async with asked(rig) as ends:
-            response = await Received.read(*ends)
-            assert (response.line[:3], response.headers["parti-executed"]) == ("409", "no")
 
 
 async def test_a_failure_after_a_chunk_is_the_last_event() -> None:

@@ -14,10 +14,9 @@ from parti_shard.senders import sender_name
 from parti_shard.state_machine.policy import Policy
 from parti_sidecar.admin_api.service import _check_others_stay
 from parti_sidecar.config.settings import Role
-from parti_sidecar.membership import admission, initial_state
+from parti_sidecar.membership import admission
 from parti_sidecar.running.sidecar import Applicant
 from tests.parti_sidecar.driver_harness import DriverHarness, applicant, drivers
-from tests.support.waiting import until
 
 
 @pytest.fixture
@@ -52,17 +51,6 @@ async def test_senders_beyond_the_limit_stay_out_and_other_members_do_not(
     await membership.admit(applicant(7))
 
 
-async def test_senders_wait_until_no_member_is_left_that_would_give_them_a_vote(
-    harness: DriverHarness,
-) -> None:
-    run = await harness.found(2)
-    run.member.leadership.level_upgrade.record_level(MemberId(2), 1)
-    with pytest.raises(PartiError, match="would give a sender a vote"):
-        await run.driver.membership.admit(sender(5))
-    run.member.leadership.level_upgrade.record_level(MemberId(2), 2)
-    await run.driver.membership.admit(sender(5))
-
-
 async def test_a_sender_does_not_let_the_last_member_be_removed(harness: DriverHarness) -> None:
     run = await harness.found()
     await run.driver.membership.admit(sender(5))
@@ -76,23 +64,3 @@ async def test_an_offline_sender_does_not_block_the_level(harness: DriverHarness
     await run.driver.membership.admit(sender(5))
     await run.driver.membership.admit(applicant(6))
     assert [each.member for each in run.member.leadership.level_upgrade.blockers()] == [6]
-
-
-async def test_a_new_leader_knows_by_the_table_whether_an_absent_member_is_old(
-    harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    run = await harness.found()
-
-    async def come_and_go(version: str) -> None:
-        monkeypatch.setattr(initial_state, "VERSION", version)
-        other = await harness.start(2, join=("127.0.0.1:6001",))
-        await until(lambda: not other.driver.why_not_ready())
-        await harness.stop(2)
-        await until(lambda: not run.member.table.members[MemberId(2)].session)
-        run.member.leadership.level_upgrade.forget(MemberId(2))  # as a restart of the leader does
-
-    await come_and_go("0.1.0")
-    with pytest.raises(PartiError, match=r"m2 last ran parti 0\.1"):
-        await run.driver.membership.admit(sender(5))
-    await come_and_go("0.10.0")
-    await run.driver.membership.admit(sender(5))

@@ -373,19 +373,6 @@ async def test_a_stream_that_the_owner_has_forgotten_is_not_continued():
         assert await call(b"next") == b"next"
 
 
-@pytest.mark.slow
-async def test_with_an_older_owner_the_forward_link_is_redialled_after_its_answers():
-    async with started() as rig:
-        worker, call, running = await with_a_running_call(rig)
-        link = rig.origin.links._forwards[TARGET]
-        link._stream.token = b""  # the greeting of 0.9
-        await rig.cut()
-        await worker.answer_all()
-        assert await running == b"slow"
-        await until(lambda: link._stream is None)
-        assert (await call(b"next"), link.stats.failed) == (b"next", 0)
-
-
 @pytest.mark.parametrize("iterations", range(12))
 async def test_a_member_that_stops_during_a_search_leaves_no_port_open(iterations, monkeypatch):
     loop, servers = asyncio.get_running_loop(), []

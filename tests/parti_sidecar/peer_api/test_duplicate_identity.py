@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 import pytest
-from msgspec.structs import replace
 
 from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_sidecar.peer_api import duplicate_identity
-from parti_sidecar.peer_api.duplicate_identity import DuplicateDetector, is_refusal_of_copy
+from parti_sidecar.peer_api.duplicate_identity import DuplicateDetector
 from parti_sidecar.peer_api.handshake import this_run
 from parti_sidecar.rpc.status import detail_of, failure_from
 from tests.parti_sidecar.stub_sidecar import FakeCluster
@@ -48,13 +47,11 @@ async def test_a_second_process_is_refused_while_the_first_one_lives(
     assert await refused(detector, COPY)
 
 
-async def test_the_refusal_is_recognised_by_its_field_or_by_the_words_of_older_releases(detector):
+async def test_the_refusal_is_recognised_by_its_field(detector):
     with pytest.raises(PartiError, match="this is a second process with its identity") as caught:
         await detector.refuse(TWO, ELSEWHERE, COPY)
     received = failure_from(detail_of(caught.value.failure))
-    assert is_refusal_of_copy(replace(received, message="reworded"))
-    assert is_refusal_of_copy(replace(received, duplicate_identity=False))
-    assert not is_refusal_of_copy(replace(received, message="other", duplicate_identity=False))
+    assert received.duplicate_identity
 
 
 async def test_the_same_process_may_be_known_by_another_address(

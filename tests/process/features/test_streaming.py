@@ -10,16 +10,13 @@ from pathlib import Path
 
 import pytest
 
-import parti
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.launching import application_environment
 from parti_cli.dev.processes import send_signal, spawn, wait_ended
 from tests.manual.pages import DOCS
 from tests.manual.terminal import follow
-from tests.process.harness import running_cluster
 from tests.process.ports import claimed_base_port
 from tests.programs import program
-from tests.released.programs import RELEASES, TODAY, released
 
 pytestmark = pytest.mark.process
 
@@ -70,14 +67,3 @@ async def test_curl_shows_a_chunk_at_once_and_a_killed_owner_gives_no_clean_end(
     assert b"event: end" not in rest
     assert b"event: error" in rest
     assert b'"executed":"UNKNOWN"' in rest
-
-
-@pytest.mark.external
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
-async def test_streams_are_refused_beside_an_old_member(tmp_path: Path, version: str) -> None:
-    old = released(RELEASES[version])
-    async with running_cluster(tmp_path, 1, programs=old, partitions=2) as harness:
-        for member, cause in (("m1", "0.3 or later"), (await harness.add(TODAY), "level 3")):
-            async with parti.Client(harness.cluster.addresses(member).app) as client:
-                with pytest.raises(parti.NotExecuted, match=cause):
-                    await anext(client.stream(partition=0))

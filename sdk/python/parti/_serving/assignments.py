@@ -142,7 +142,7 @@ class Assignments:
         if self.closing:
             self._outbox.release(partition, epoch)
             return
-        lineage = lineage_of(order, self._ownership.partition_count)
+        lineage = lineage_of(order)
         self._ownership.partition_count = max(self._ownership.partition_count, lineage.partitions)
         predecessor = self._ownership.predecessor_of(lineage)
         current = self.by_partition.get(partition)

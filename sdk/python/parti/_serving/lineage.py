@@ -60,9 +60,9 @@ OnAssigned = Callback | LineageCallback | WarmCallback
 AsyncOnAssigned = Callable[[int, int, Mapping[str, object]], Awaitable[None]]
 
 
-def lineage_of(assign: app_pb2.Assign, welcomed_partitions: int) -> Lineage:
-    """Return an assignment's lineage. A 0.1 sidecar reports the count only in its welcome."""
-    counts = (*assign.former_partitions, assign.partitions or welcomed_partitions)
+def lineage_of(assign: app_pb2.Assign) -> Lineage:
+    """Return an assignment's lineage."""
+    counts = (*assign.former_partitions, assign.partitions)
     ancestors = (Ancestor(one.partition, one.epoch, one.partitions) for one in assign.ancestors)
     return Lineage(assign.partition, counts, tuple(ancestors))
 

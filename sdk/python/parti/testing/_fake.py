@@ -19,7 +19,13 @@ from typing import Final, Self
 from parti._arguments import bounded, seconds, seconds_or_none, whole
 from parti._errors import Executed, Reason
 from parti._keys import PARTITIONS_MAX, partition_of
-from parti._limits import PROTOCOL_VERSION, TIMEOUT_MS_MAX, WAIT_MS_MAX
+from parti._limits import (
+    HEADERS_BYTES_MAX,
+    KEY_BYTES_MAX,
+    PROTOCOL_VERSION,
+    TIMEOUT_MS_MAX,
+    WAIT_MS_MAX,
+)
 from parti._values import boottime_ms
 from parti.testing._service import Server
 from parti.testing._store import FakeStore
@@ -38,6 +44,7 @@ from parti_sidecar.embedding import Epoch, PartitionId, Splits, Wire, add_lineag
 
 MEMBER_ID: Final = 1
 PARKED_PER_PARTITION_MAX: Final = 4_096
+STREAMS_MAX: Final = 2_048  # as a real sidecar reports it; not enforced
 SWEEP_EVERY_S: Final = 0.01
 LEASE_FOR_EVER_MS: Final = TIMEOUT_MS_MAX * 24
 
@@ -105,6 +112,9 @@ class FakeSidecar:
             partitions=partitions,
             payload_bytes_max=payload_bytes_max,
             in_flight_max=in_flight_max,
+            streams_max=STREAMS_MAX,
+            key_bytes_max=KEY_BYTES_MAX,
+            headers_bytes_max=HEADERS_BYTES_MAX,
             memory_bytes_max=MEMORY_BYTES_MAX,
         )
         self._memories = FakeMemories()

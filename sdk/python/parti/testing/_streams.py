@@ -15,7 +15,6 @@ from parti_sidecar.embedding import Wire
 Frame = TypeVar("Frame")
 
 DEFAULT_TIMEOUT_MS = 30_000
-STREAMS_MAX = 2_048  # as a real sidecar reports it; not enforced
 
 
 @dataclass(slots=True)
@@ -142,7 +141,6 @@ class ClientStream(Stream[app_pb2.ResultFrame]):
     def __init__(self, fake: FrameRouter, wire: Wire, welcome: app_pb2.Welcome) -> None:
         super().__init__(wire)
         self._fake = fake
-        welcome.streams_max = STREAMS_MAX
         self._welcome: app_pb2.Welcome | None = welcome
         self.streamed: dict[int, StreamedReply] = {}
         self._chunks = app_pb2.Chunks()

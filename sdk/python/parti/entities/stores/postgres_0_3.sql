@@ -1,1 +1,0 @@
-postgres_routines.sql
