@@ -82,10 +82,11 @@ def verdict_of(status: int) -> Verdict:
 def checked_refusal(answer: Answer, rule: BusyRule, elapsed_ms: int, timeout_ms: int) -> Answer:
     """Return a BUSY answer unchanged if it proves that the message did not run, else as LOST.
 
+    A handler that has had an effect may pass on the 429 or 503 of a service that it calls.
     Timeout middleware, such as Go's `http.TimeoutHandler`, answers 503 while the handler continues.
     It may take its limit from `timeout_ms`, the request's `Parti-Timeout-Ms` header.
     """
-    if rule is BusyRule.ALWAYS or answer.retry_after_ms is not None:
+    if answer.retry_after_ms is not None:
         return answer
     prompt = elapsed_ms < min(PROMPT_MS, timeout_ms / 2)
     if rule is BusyRule.PROMPT and (prompt or answer.status == HTTPStatus.TOO_MANY_REQUESTS):

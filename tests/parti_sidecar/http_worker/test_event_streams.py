@@ -175,7 +175,7 @@ async def test_a_cancelled_plain_handler_keeps_its_place_and_waiting_streams_nev
                 await until(lambda: rig.router.stats.admitted == 2)
             sent = rig.send(b"alice", b"third")
         await rig.app.gets_nothing()
-        first.answer(429)
+        first.answer(429, b"", "Retry-After: 0\r\n")
         third = await rig.app.next()
         third.answer()
         assert (await sent).payload == b"third"

@@ -17,6 +17,7 @@ from tests.parti_sidecar.http_rig import failure_of, running
 from tests.support.waiting import until
 
 UNKNOWN = (Reason.WORKER_LOST, Executed.UNKNOWN)
+PROMPT = {"worker_busy_rule": BusyRule.PROMPT}
 
 
 @pytest.mark.parametrize(("status", "body"), [(200, b"\0\xff"), (202, b"later"), (204, b"")])
@@ -29,7 +30,7 @@ async def test_2xx_is_success(status: int, body: bytes) -> None:
 
 @pytest.mark.parametrize("status", [429, 503])
 async def test_a_busy_message_keeps_its_position_and_is_retried(status: int) -> None:
-    async with running() as rig:
+    async with running(**PROMPT) as rig:
         first, _ = rig.send(0, b"1"), rig.send(0, b"2")
         for count, (header, pause_ms) in enumerate(
             [("", 50), ("", 100), ("Retry-After: 2\r\n", 2_000)]
@@ -51,7 +52,7 @@ async def test_a_busy_message_keeps_its_position_and_is_retried(status: int) -> 
         (BusyRule.PROMPT, 503, 500, "Retry-After: 0\r\n"),
         (BusyRule.PROMPT, 429, 500, ""),
         (BusyRule.STRICT, 503, 500, "Retry-After: 0\r\n"),
-        (BusyRule.ALWAYS, 503, 500, ""),
+        (BusyRule.STRICT, 429, 0, "Retry-After: 0\r\n"),
     ],
 )
 async def test_a_refusal_that_the_rule_trusts_is_retried(
@@ -71,13 +72,13 @@ async def test_a_refusal_that_the_rule_trusts_is_retried(
 @pytest.mark.parametrize(
     ("settings", "status", "after_ms", "timeout_ms"),
     [
-        ({}, 503, 100, 5_000),
-        ({}, 503, 60, 80),  # the middleware took its limit from Parti-Timeout-Ms
-        ({"worker_busy_rule": BusyRule.STRICT}, 503, 0, 5_000),
-        ({"worker_busy_rule": BusyRule.STRICT}, 429, 0, 5_000),
+        (PROMPT, 503, 100, 5_000),
+        (PROMPT, 503, 60, 80),  # the middleware took its limit from Parti-Timeout-Ms
+        ({}, 503, 0, 5_000),
+        ({}, 429, 0, 5_000),
     ],
 )
-async def test_a_refusal_that_may_be_a_timeout_is_unknown_and_not_retried(
+async def test_a_refusal_that_may_have_run_is_unknown_and_not_retried(
     settings: dict[str, BusyRule], status: int, after_ms: int, timeout_ms: int
 ) -> None:
     async with running(**settings) as rig:

@@ -51,7 +51,7 @@ class Messages {
     held.computeIfPresent(number, (unused, old) -> old.epoch > epoch ? old : null);
   }
 
-  /** Answers 409. After 429 or 503, the sidecar would post the message again. */
+  /** Answers 409. After 429 or 503, the caller would get an unknown outcome. */
   @ExceptionHandler
   ResponseEntity<String> rejected(Partition.Rejected error) {
     return ResponseEntity.status(HttpStatus.CONFLICT).body(error.getMessage());
