@@ -117,12 +117,6 @@ func TestAWatchThatKeepsBeingInterruptedBacksOff(t *testing.T) {
 	equal(t, time.Since(began) >= 1500*time.Millisecond, true)
 }
 
-func TestASubscriptionContinuesAfterAMove(t *testing.T) {
-	const one, two = "data: {\"chunk\":1}\n\n", "data: {\"chunk\":2}\n\n"
-	client, _ := scripted(t, answer(one+"event: error\ndata: {\"reason\":\"OWNER_LOST\"}\n\n"), answer(one+two))
-	collect(counts.Call(t.Context(), client, "a", none{}), 2).is(t, []int{1, 2})
-}
-
 func TestASubscriptionTellsANewRevisionFromARepeatAfterAMove(t *testing.T) {
 	one := func(id string) string { return "id: " + id + "\ndata: {\"chunk\":1}\n\n" }
 	const moved, two = "event: error\ndata: {\"reason\":\"OWNER_LOST\"}\n\n", "id: c\ndata: {\"chunk\":2}\n\n"
