@@ -1,4 +1,4 @@
-"""The request reader accepts and refuses the same input as h11, which release 0.1 used."""
+"""The request reader accepts and refuses the same input as h11, except for ambiguous forms."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from itertools import pairwise
 
 import h11
 import pytest
+from h11 import _readers
 
 from parti_server.http.request_reader import HEAD_BYTES_MAX, RequestReader
 
@@ -17,12 +18,7 @@ NEXT = b"GET /next HTTP/1.1\r\nHost: x\r\n\r\n"
 ACCEPTED = {
     "plain": POST + b"Content-Length: 5\r\n\r\nhello",
     "empty lines first": b"\r\n\n" + NEXT,
-    "folded": POST + b"A: b \r\n \tc\r\n\td\r\n \r\n\r\n",
-    "folded length": POST + b"Content-Length:\r\n 5\r\n\r\nhello",
-    "length twice": POST + b"Content-Length: 5\r\ncontent-length: 5\r\n\r\nhello",
-    "list of lengths": POST + b"Content-Length: 5, 5\r\n\r\nhello",
     "padded length": POST + b"Content-Length:\t00000000000000000005\t\r\n\r\nhello",
-    "length and chunks": POST + b"Content-Length: 9\nTransfer-Encoding: chunked\n\n0\r\n\r\n",
     "bare LF": b"PUT / HTTP/1.1\nHost: x\nContent-Length: 1\n\n\n",
     "unknown method": b"brew / HTTP/1.1\r\nHost: x\r\n\r\n",
     "connect": b"CONNECT x:1 HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -34,7 +30,15 @@ ACCEPTED = {
     "close for a proxy": POST + b"Proxy-Connection: close\r\n\r\n",
     "upgrade": POST + b"Connection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: 1\r\n\r\na",
     "chunks": CHUNKS + b'2 \r\nhe\r\nA;a b="\r\n0123456789\r\n00\r\n\n',
-    "trailers": CHUNKS + b"0\r\nA: b\r\n c\r\nHost: y\r\nHost: z\r\nContent-Length: 0\r\n\r\n",
+    "trailers": CHUNKS + b"0\r\nA: b\r\nHost: y\r\nHost: z\r\nContent-Length: 0\r\n\r\n",
+}
+AMBIGUOUS = {
+    "folded": POST + b"A: b \r\n \tc\r\n\td\r\n \r\n\r\n",
+    "folded length": POST + b"Content-Length:\r\n 5\r\n\r\nhello",
+    "length twice": POST + b"Content-Length: 5\r\ncontent-length: 5\r\n\r\nhello",
+    "list of lengths": POST + b"Content-Length: 5, 5\r\n\r\nhello",
+    "length and chunks": POST + b"Content-Length: 9\nTransfer-Encoding: chunked\n\n0\r\n\r\n",
+    "folded trailer": CHUNKS + b"0\r\nA: b\r\n c\r\n\r\n",
 }
 REFUSED = {
     "bare CR first": b"\r" + NEXT,
@@ -83,7 +87,26 @@ def _h11_connection(raw: bytes) -> h11.Connection:
     return connection
 
 
-def released(raw: bytes) -> list[object]:
+def _refuse_ambiguous(lines: list[bytes]) -> None:
+    """Raise h11's error for the header lines that h11 repairs."""
+    lengths = [line for line in lines if line.lower().startswith(b"content-length:")]
+    chunks = [line for line in lines if line.lower().startswith(b"transfer-encoding:")]
+    is_folded = any(line.startswith((b" ", b"\t")) for line in lines)
+    if is_folded or len(lengths + chunks) > 1 or any(b"," in line for line in lengths):
+        raise h11.RemoteProtocolError("ambiguous")
+
+
+@pytest.fixture(autouse=True)
+def _strict_h11(monkeypatch: pytest.MonkeyPatch) -> None:
+    def checked(lines):
+        _refuse_ambiguous([bytes(line) for line in lines])
+        return decode(lines)
+
+    decode = _readers._decode_header_lines
+    monkeypatch.setattr(_readers, "_decode_header_lines", checked)
+
+
+def by_h11(raw: bytes) -> list[object]:
     connection = _h11_connection(raw)
     seen: list[object] = []
     try:
@@ -109,7 +132,7 @@ def released(raw: bytes) -> list[object]:
 @pytest.mark.parametrize("form", ACCEPTED)
 def test_requests_that_h11_accepts_are_accepted_however_they_are_split(form: str) -> None:
     raw = NEXT + ACCEPTED[form] + NEXT
-    expected = released(raw)
+    expected = by_h11(raw)
     assert "refused" not in expected
     for cut in range(len(raw)):
         assert ours([raw[:cut], raw[cut:]]) == expected
@@ -118,13 +141,20 @@ def test_requests_that_h11_accepts_are_accepted_however_they_are_split(form: str
 
 @pytest.mark.parametrize("form", REFUSED)
 def test_requests_that_h11_refuses_are_refused(form: str) -> None:
-    assert ours([REFUSED[form]]) == released(REFUSED[form]) == ["refused"]
+    assert ours([REFUSED[form]]) == by_h11(REFUSED[form]) == ["refused"]
+
+
+@pytest.mark.parametrize("form", AMBIGUOUS)
+def test_a_request_that_a_proxy_may_read_differently_is_refused(form: str) -> None:
+    reader = RequestReader("", 1 << 20)
+    reader.feed(AMBIGUOUS[form])
+    assert (reader.refusal.status, len(reader.requests)) == (400, 0)
 
 
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(4))
 def test_mutated_requests_are_parsed_like_h11(seed: int) -> None:
-    rng, forms = random.Random(seed), list(ACCEPTED.values())
+    rng, forms = random.Random(seed), [*ACCEPTED.values(), *AMBIGUOUS.values()]
     lines = b"".join(forms).splitlines(keepends=True)
     for _ in range(2_000):
         raw = b"".join(rng.choices(forms, k=2))
@@ -134,7 +164,7 @@ def test_mutated_requests_are_parsed_like_h11(seed: int) -> None:
             at = raw.find(b"\n", at) + 1 if len(new) > 1 else at
             raw = raw[:at] + new + raw[at + rng.randint(0, 1) :]
         cuts = [0, *sorted(rng.sample(range(len(raw)), 3)), len(raw)]
-        assert ours([raw[start:end] for start, end in pairwise(cuts)]) == released(raw), raw
+        assert ours([raw[start:end] for start, end in pairwise(cuts)]) == by_h11(raw), raw
 
 
 @pytest.mark.parametrize(("version", "awaits"), [(b"1.1", True), (b"1.0", False)])

@@ -1,8 +1,8 @@
 """Parse the request line and header fields of HTTP/1.1 (RFC 9112).
 
-The grammar is exactly that of h11, which release 0.1 used, and a test compares the two. h11 itself
-costs several times as much as routing a message. llhttp cannot be configured to this grammar: it
-refuses unknown methods and repeated lengths, and its lenient modes accept more.
+A test compares the grammar with h11's, which costs several times as much as routing a message.
+Unlike h11, this parser refuses folded lines, repeated lengths and a length beside chunks: a proxy
+may read them differently, and so find another end of the request.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ _TOKEN = r"[\w!#$%&'*+.^`|~-]++"  # noqa: S105 - an HTTP token, not a secret
 _FIRST_LINE = re.compile(rf"({_TOKEN}) ([!-~]++) HTTP/(\d\.\d)\r?", re.ASCII)
 _UNENCODED_URL = re.compile(rf"{_TOKEN} /[ -~\x80-\xff]* HTTP/\d\.\d\r?", re.ASCII)
 _FIELD = re.compile(rf"({_TOKEN}):([\x01-\t\x0e-\xff]*+)\r?", re.ASCII)
-_FOLD = re.compile(r"\r?\n[ \t]+")
 _LENGTH_DIGITS_MAX = 20
 # Header lines are cached, because a client repeats most of them in every request.
 _CACHED_LINES = 128
@@ -62,16 +61,14 @@ def check_trailers(text: str) -> None:
 def body_length(fields: dict[str, str]) -> int:
     """Return the body's length in bytes, or CHUNKED. Raises MalformedError."""
     length = fields.get("content-length", "0")
-    if not length.isdecimal():
-        length, *others = members(length)
-        if others or not length.isdecimal():
-            raise MalformedError
-    if len(length) > _LENGTH_DIGITS_MAX:
+    if not length.isdecimal() or len(length) > _LENGTH_DIGITS_MAX:
         raise MalformedError
     if "transfer-encoding" not in fields:
         return int(length)
     if fields["transfer-encoding"].lower() != "chunked":
         raise MalformedError(HTTPStatus.NOT_IMPLEMENTED)
+    if "content-length" in fields:
+        raise MalformedError
     return CHUNKED
 
 
@@ -84,12 +81,9 @@ def _fields(text: str, single: str = "") -> dict[str, str]:
     """Parse header lines into a dict by lower-case name. The field `single` must not repeat."""
     parse = _field if len(text) <= _CACHED_BYTES_MAX else _field.__wrapped__
     lines = text.split("\n")[:-1]
-    try:
-        fields = dict(map(parse, lines))
-        if len(fields) == len(lines):
-            return fields
-    except MalformedError:
-        lines = _FOLD.sub(" ", text).split("\n")[:-1]
+    fields = dict(map(parse, lines))
+    if len(fields) == len(lines):
+        return fields
     fields = {}
     for name, value in map(parse, lines):
         if name in fields and name == single:
