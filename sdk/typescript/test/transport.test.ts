@@ -128,7 +128,7 @@ test("a watch resumes behind its last event", async (t) => {
 });
 
 test("a subscription continues after a move", async (t) => {
-  const chunk = (n: number) => `data: {"chunk":${n}}\n\n`;
+  const chunk = (n: number) => `id: ${n}\ndata: {"chunk":${n}}\n\n`;
   const moved = answer(`${chunk(1)}event: error\ndata: {"reason":"OWNER_LOST"}\n\n`);
   const { client } = await scripted(t, moved, answer(chunk(1) + chunk(2)));
   const counts: number[] = [];

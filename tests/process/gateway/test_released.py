@@ -1,4 +1,4 @@
-"""Trailers, early answers and the access log between a gateway of 0.3 and a new one."""
+"""Trailers, early answers and the access log between a released gateway and today's."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from parti_cli.dev.gateway import gateway_flags
 from parti_cli.dev.settings import sidecar_flags
 from tests.parti_gateway.wire import request
 from tests.process.gateway.harness import PARTITIONS, PATIENT, GatewayHarness
-from tests.released.programs import RELEASE_0_3, TODAY, released
+from tests.released.programs import LAST_RELEASE, TODAY, released
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(600)]
 
@@ -19,10 +19,10 @@ SIZE = 2_000_000
 
 @pytest.fixture
 async def harness(tmp_path):
-    """A cluster in which m1 runs release 0.3, and m2 runs today's sidecar."""
+    """A cluster in which m1 runs the last release, and m2 runs today's sidecar."""
     harness = GatewayHarness(tmp_path)
     cluster = harness.cluster
-    cluster._sidecar_command = released(RELEASE_0_3).sidecar
+    cluster._sidecar_command = released(LAST_RELEASE).sidecar
     flags = gateway_flags(["/docs/{key}", "/api,header=X-Tenant"]) + sidecar_flags(PATIENT)
     try:
         await harness.open(1, flags, PARTITIONS)

@@ -1,4 +1,4 @@
-"""The tutorial's cart of release 0.2 rolls to today's code under load, and no call fails."""
+"""The tutorial's cart of the last release rolls to today's code under load, and no call fails."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from examples.cart.cart import Cart
 from parti_cli.dev.cluster import DevCluster
 from tests.process.ports import claimed_base_port
 from tests.process.upgrades.roll_steps import WAIT_S, replace
-from tests.released.programs import RELEASE_0_2, TODAY, released, released_tree
+from tests.released.programs import LAST_RELEASE, TODAY, released, released_tree
 from tests.support.postgres import running_postgres
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(400)]
@@ -55,13 +55,13 @@ def url(request, tmp_path):
 def cart_command(url, tmp_path):
     """Return a function that gives the command for the unchanged cart under a version's SDK."""
     script = tmp_path / "cart.py"
-    with released_tree(RELEASE_0_2) as tree:
+    with released_tree(LAST_RELEASE) as tree:
         script.write_bytes((tree / "examples/cart/cart.py").read_bytes())
     return lambda programs: ["/usr/bin/env", f"STORE={url}", programs.python, "-I", str(script)]
 
 
-async def test_the_cart_of_0_2_rolls_to_today_without_a_failed_call(cart_command, tmp_path):
-    old = released(RELEASE_0_2)
+async def test_the_released_cart_rolls_to_today_without_a_failed_call(cart_command, tmp_path):
+    old = released(LAST_RELEASE)
     async with AsyncExitStack() as stack:
         port = stack.enter_context(claimed_base_port())
         cluster = stack.enter_context(DevCluster(tmp_path / "dev", sidecar_command=old.sidecar))
@@ -72,7 +72,7 @@ async def test_the_cart_of_0_2_rolls_to_today_without_a_failed_call(cart_command
             for cart in range(CARTS):
                 load.create_task(shoppers.shop(cart))
             await shoppers.wait_for_progress()
-            # The second step starts a worker of 0.2 on the database that today's code has migrated.
+            # The second step starts a released worker on the database that today's code has migrated.
             for name, programs in (("m3", TODAY), ("m2", old), ("m2", TODAY), ("m1", TODAY)):
                 await asyncio.to_thread(replace, cluster, name, programs, cart_command(programs))
                 await shoppers.wait_for_progress()

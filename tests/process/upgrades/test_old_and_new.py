@@ -15,26 +15,18 @@ from parti_cli.dev.launching import import_path_environment
 from tests.process.harness import running_cluster
 from tests.process.history import Outcome
 from tests.process.load import Load, settled
-from tests.released.programs import RELEASES, TODAY, Programs, released
+from tests.released.programs import LAST_RELEASE, TODAY, Programs, released
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 
-_, *BETWEEN, _ = RELEASES  # CI runs the oldest and the newest release
-old_sidecars_or_new = pytest.mark.parametrize(
-    "sidecars",
-    [
-        pytest.param(f"{way} {version}", marks=[pytest.mark.long] if version in BETWEEN else [])
-        for version in RELEASES
-        for way in ("of", "used by")
-    ],
-)
+RELEASED_LEVEL = 5
+old_sidecars_or_new = pytest.mark.parametrize("sidecars", ["released", "today"])
 
 
 def sides(sidecars: str) -> tuple[Programs, Programs]:
     """Return the version of the sidecars and the version of the SDK, CLI and operator."""
-    way, _, version = sidecars.rpartition(" ")
-    old = released(RELEASES[version])
-    return (old, TODAY) if way == "of" else (TODAY, old)
+    old = released(LAST_RELEASE)
+    return (old, TODAY) if sidecars == "released" else (TODAY, old)
 
 
 @old_sidecars_or_new
@@ -52,8 +44,8 @@ async def test_a_member_joins_a_cluster_of_another_version(tmp_path: Path, sidec
     """It gets the table and the store as a snapshot, and serves."""
     founder, joiner = sides(sidecars)
     if founder is TODAY:
-        # A flag would also reach the released sidecar, which does not know it.
-        founder = replace(TODAY, sidecar=(*TODAY.sidecar, "--initial-level=1"))
+        # The released sidecar cannot join a cluster at a newer level.
+        founder = replace(TODAY, sidecar=(*TODAY.sidecar, f"--initial-level={RELEASED_LEVEL}"))
     often = ("--snapshot-every-entries", "16")
     async with running_cluster(tmp_path, 1, programs=founder, arguments=often) as harness:
         async with parti.Client(harness.cluster.addresses("m1").app) as client:

@@ -1,73 +1,64 @@
-"""A released sidecar in a cluster at a higher level gets a clear error and does no harm."""
+"""A running cluster cannot skip a release, and a stopped one can."""
 
 from __future__ import annotations
 
 import asyncio
-import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
-from parti_proto import admin_pb2
-from tests.process.pods import WAIT_S, Pod, join_flags, pods, running_pods, wait_voters
-from tests.released.programs import released
+import parti
+from tests.process.harness import running_cluster
+from tests.process.history import Outcome
+from tests.process.load import Load, settled
+from tests.released.programs import LAST_RELEASE, REFUSED_RELEASE, TODAY, released
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(240)]
 
-ERROR = "this cluster is at level 2: run parti 0.2 or later here"
-DISK_ERROR = "data has format version 3, this program reads up to 2; run the newer program"
-
-
-@contextmanager
-def old_program(pod: Pod, *flags: str) -> Iterator[subprocess.Popen[bytes]]:
-    """Run the released sidecar on the pod's disk, which must not be in use."""
-    command = [*released().sidecar, *pod.arguments(*flags)]
-    with pod.log.open("wb") as log:
-        process = subprocess.Popen(command, stdout=log, stderr=log, env={})
-        try:
-            yield process
-        finally:
-            process.kill()
-            process.wait()
+MEMBERS = ("m3", "m2", "m1")
+REMEDY = "upgrade all members to 0.14 first"
 
 
-async def restart_current(pod: Pod, *flags: str) -> None:
-    """Start the current sidecar and wait until it is ready at level 2, so its disk is intact."""
-    pod.start(*flags)
-    await pod.wait_state("ready")
-    await pod.wait(lambda: pod.status().level == 2, lambda: "is not at level 2")
+async def test_both_sides_log_the_refusal_the_cluster_serves_and_the_remedy_works(tmp_path):
+    old, last = released(REFUSED_RELEASE), released(LAST_RELEASE)
+    async with running_cluster(tmp_path, 3, programs=old, sdk=old, partitions=8) as harness:
+        cluster = harness.cluster
+
+        def has_logged(name):
+            return REMEDY in cluster.files.log(name, "sidecar").read_text()
+
+        senders = [await harness.sender(name) for name in ("m1", "m2")]
+        async with Load(senders):
+            await asyncio.to_thread(cluster.stop_gracefully, "m3")
+            cluster._sidecar_command = TODAY.sidecar
+            await asyncio.to_thread(cluster.start, ["m3"])
+            await eventually(lambda: has_logged("m3"), "the upgraded member logs the remedy")
+            await eventually(lambda: has_logged("m1") or has_logged("m2"), "an old one does")
+            await asyncio.gather(*(settled(each, len(each.sent) + 50) for each in senders))
+        assert set(harness.judge().outcomes) == {Outcome.ACKNOWLEDGED}
+        states = [(await harness.status(name)).state for name in MEMBERS]
+        assert states == ["joining", "ready", "ready"]
+
+        await harness.kill("m3")
+        cluster._sidecar_command = last.sidecar
+        await asyncio.to_thread(cluster.start, ["m3"])
+        await asyncio.to_thread(cluster.wait_ready, ["m3"])
+        for name, programs in (("m2", last), ("m1", last), ("m3", TODAY)):
+            await harness.restart(name, programs)
+        assert (await harness.status("m3")).state == "ready"
 
 
-async def test_released_sidecars_are_refused_with_the_needed_version_and_do_no_harm(
-    tmp_path: Path,
-) -> None:
-    async with pods(tmp_path, "pod-0", "pod-1", "pod-2", "newcomer") as all_pods:
-        first, *_, away, newcomer = all_pods
-        flags = join_flags(all_pods[:3])
-        await running_pods(all_pods[:3], "--initial-level=1", lease_ttl_ms=10_000)
-        await wait_voters(first, 3)  # with two voters, losing one would lose the quorum
-        await away.wait(lambda: away.status().session > 0, lambda: "has no session")
-        away.kill()  # its session is open as long as its lease, and its disk stays at level 1
-        await asyncio.to_thread(first.call, "RaiseLevel", admin_pb2.RaiseLevelRequest())
-
-        with old_program(away, *flags) as process:
-            await eventually(lambda: ERROR in away.log.read_text(), "the old member logs the error")
-            assert process.poll() is None
-            code, reasons = await asyncio.to_thread(away.probe, "/readyz")
-            assert (code, bool(reasons)) == (503, True)
-        await restart_current(away, *flags)
-
-        away.kill()
-        with old_program(away, *flags) as process:
-            assert await asyncio.to_thread(process.wait, WAIT_S) == 2
-        assert DISK_ERROR in away.log.read_text()
-        await restart_current(away, *flags)
-
-        with old_program(newcomer, *flags) as process:
-            assert await asyncio.to_thread(process.wait, WAIT_S) == 2
-        log = newcomer.log.read_text()
-        assert "join: refused by" in log
-        assert f"PROTOCOL_VERSION: {ERROR}" in log
+async def test_a_killed_cluster_of_a_refused_release_starts_with_its_data(tmp_path):
+    old = released(REFUSED_RELEASE)
+    async with running_cluster(tmp_path, 3, programs=old, sdk=old, partitions=8) as harness:
+        cluster = harness.cluster
+        async with parti.Client(cluster.addresses("m1").app) as client:
+            await client.kv.put("fruit", "apple")
+        await harness.kill(*MEMBERS)
+        cluster._sidecar_command = TODAY.sidecar
+        await asyncio.to_thread(cluster.start, MEMBERS)
+        await asyncio.to_thread(cluster.wait_ready, MEMBERS)
+        for name in MEMBERS:
+            assert (await harness.status(name)).version == TODAY.version
+            async with parti.Client(cluster.addresses(name).app) as client:
+                assert (await client.kv.get("fruit")).value == b"apple"

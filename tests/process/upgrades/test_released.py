@@ -13,7 +13,7 @@ from parti_shard.levels import NEWEST_LEVEL
 from tests.process.harness import Harness, running_cluster
 from tests.process.history import Outcome
 from tests.process.sending import load_from
-from tests.released.programs import RELEASES, TODAY, Programs, released
+from tests.released.programs import LAST_RELEASE, TODAY, Programs, released
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(120)]
@@ -22,34 +22,15 @@ MEMBERS = ("m3", "m2", "m1")
 
 
 @pytest.mark.alone
-@pytest.mark.parametrize(
-    ("version", "level"),
-    [
-        ("0.1.0", 1),
-        pytest.param("0.2.0", 2, marks=pytest.mark.long),
-        pytest.param("0.3.0", 3, marks=pytest.mark.long),
-        pytest.param("0.4.0", 4, marks=pytest.mark.long),
-        pytest.param("0.5.0", 4, marks=pytest.mark.long),
-        pytest.param("0.6.0", 5, marks=pytest.mark.long),
-        pytest.param("0.7.0", 5, marks=pytest.mark.long),
-        pytest.param("0.8.0", 5, marks=pytest.mark.long),
-        pytest.param("0.9.0", 5, marks=pytest.mark.long),
-        pytest.param("0.10.0", 5, marks=pytest.mark.long),
-        pytest.param("0.11.0", 5, marks=pytest.mark.long),
-        pytest.param("0.12.0", 5, marks=pytest.mark.long),
-        ("0.13.0", 5),
-    ],
-)
 async def test_a_released_cluster_rolls_forward_back_and_forward(
-    version: str, level: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The applications keep the SDK of the release."""
-    old = released(RELEASES[version])
+    old = released(LAST_RELEASE)
     async with running_cluster(tmp_path, 3, programs=old, sdk=old) as harness:
         addresses = {name: harness.cluster.addresses(name).app for name in MEMBERS}
         async with load_from(old, addresses, tmp_path) as sent:
-            if (await harness.status("m1")).level not in (0, level):  # 0.1 reports none
-                await raise_level(harness, level)
+            level = (await harness.status("m1")).level
             for programs in (TODAY, old, TODAY):
                 await roll(harness, programs)
             if level < NEWEST_LEVEL:

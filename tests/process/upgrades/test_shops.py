@@ -1,4 +1,8 @@
-"""The shops of release 0.3 roll to today's code under load, unchanged, and no call fails."""
+"""The shops of the last release roll to today's code under load, unchanged, and no call fails.
+
+Those in TypeScript and Go run behind the entity host. A cluster of gateways rolls at the same time;
+it is a second cluster, because a member has either a host or a gateway's server.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +20,11 @@ import parti
 from parti_cli.dev import entity_host
 from parti_cli.dev.cluster import DevCluster
 from tests.kube.testbed.commands import run
+from tests.process.gateway.harness import PATIENT, gateway_cluster
 from tests.process.ports import claimed_base_port
 from tests.process.upgrades.roll_steps import WAIT_S, replace
 from tests.programs import BUILD_S, Built, program
-from tests.released.programs import RELEASE_0_3, TODAY, released, released_tree
+from tests.released.programs import LAST_RELEASE, TODAY, released, released_tree
 from tests.support.sdks import compile_typescript, go_app, node_tool, typescript_app
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
@@ -30,8 +35,8 @@ STOCK = 1_000_000
 
 @pytest.fixture(scope="module")
 def tree():
-    released(RELEASE_0_3)  # skips without the history
-    with released_tree(RELEASE_0_3) as folder:
+    released(LAST_RELEASE)  # skips without the history
+    with released_tree(LAST_RELEASE) as folder:
         yield folder
 
 
@@ -41,7 +46,7 @@ def old_go_shop(tree: Path) -> list[str]:
         environment = {**os.environ, "CGO_ENABLED": "0"}
         run(command, environment=environment, folder=tree / "examples/shop/go", deadline_s=BUILD_S)
 
-    return [str(Built(RELEASE_0_3[:12], build).get("go-shop"))]
+    return [str(Built(LAST_RELEASE[:12], build).get("go-shop"))]
 
 
 def old_typescript_shop(tree: Path) -> list[str]:
@@ -52,7 +57,7 @@ def old_typescript_shop(tree: Path) -> list[str]:
         run([node_tool("tsc")], folder=sdk, deadline_s=BUILD_S)
         compile_typescript(app)
 
-    return ["node", str(Built(RELEASE_0_3[:12], build).get("typescript-shop") / "app.mjs")]
+    return ["node", str(Built(LAST_RELEASE[:12], build).get("typescript-shop") / "app.mjs")]
 
 
 def shop_commands(language: str, tree: Path, folder: Path) -> tuple[list[str], list[str]]:
@@ -64,7 +69,7 @@ def shop_commands(language: str, tree: Path, folder: Path) -> tuple[list[str], l
         return old_typescript_shop(tree), typescript_app(source)
     old, new = (
         ["/usr/bin/env", "-C", str(folder), programs.python, "-I", str(source / "shop.py")]
-        for programs in (released(RELEASE_0_3), TODAY)
+        for programs in (released(LAST_RELEASE), TODAY)
     )
     return old, new
 
@@ -92,11 +97,44 @@ class Buyers:
             await asyncio.sleep(0.05)
 
 
+class Editors:
+    """One client for each document; each checks that every request counted exactly once."""
+
+    def __init__(self, harness):
+        self.harness, self.entrances = harness, ["m1", "m2", "m3"]
+        self.counts, self.stopping = dict.fromkeys(KEYS, 0), False
+
+    async def edit(self, key):
+        while not self.stopping:
+            entrance = self.entrances[self.counts[key] % len(self.entrances)]
+            answer = await self.harness.ask(entrance, f"/docs/{key}", "POST")
+            assert answer.status == 200, (entrance, answer.headers, answer.body)
+            self.counts[key] += 1
+            assert answer.json()["value"] == self.counts[key], f"document {key}"
+            await asyncio.sleep(0.1)
+
+    async def wait_for_progress(self):
+        before = dict(self.counts)
+        while any(self.counts[key] < before[key] + 3 for key in KEYS):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+
+    async def roll(self):
+        """Upgrade each member while it gets no new connections, as behind a load balancer."""
+        for name in ("m3", "m2", "m1"):
+            self.entrances.remove(name)
+            await self.wait_for_progress()
+            await self.harness.restart(name, TODAY)
+            await self.harness.wait_settled()
+            self.entrances.append(name)
+            await self.wait_for_progress()
+        self.stopping = True
+
+
 @pytest.mark.parametrize("language", ["python", "typescript", "go"])
-async def test_the_shop_of_0_3_rolls_to_today_without_a_failed_call(
+async def test_the_released_shop_and_gateways_roll_to_today_without_a_failed_call(
     language, tree, tmp_path, monkeypatch
 ):
-    old = released(RELEASE_0_3)
+    old = released(LAST_RELEASE)
     old_shop, new_shop = await asyncio.to_thread(shop_commands, language, tree, tmp_path)
     kinds = runpy.run_path(str(tree / "examples/shop/python/shop.py"))
 
@@ -113,9 +151,13 @@ async def test_the_shop_of_0_3_rolls_to_today_without_a_failed_call(
         )
         clients = [parti.Client(member.addresses.app) for member in cluster.members()]
         buyers = Buyers([await stack.enter_async_context(x) for x in clients], kinds["Article"])
+        gateways = gateway_cluster(tmp_path, 3, *PATIENT, options=["--check-epoch"], programs=old)
+        editors = Editors(await stack.enter_async_context(gateways))
         async with asyncio.TaskGroup() as load:
             for key in KEYS:
                 load.create_task(buyers.buy(key))
+                load.create_task(editors.edit(key))
+            load.create_task(editors.roll())
             await buyers.wait_for_progress()
             use_host_of(TODAY)
             # In the first step, today's host serves an application with the released SDK.
