@@ -116,7 +116,7 @@ class RemoteCode:
     async def convert(self, effect: Effect, kind: RemoteKind, turn: Turn, /) -> None:
         """Let the application convert a state, in a turn that does nothing else."""
         if not self._application.manifest.converts:
-            text = "update its SDK to 0.7 or later, or add `converts` to its manifest"
+            text = "update its SDK, or add `converts` to its manifest"
             raise RefusedError(f"the application cannot convert an entity without a call: {text}")
         method = RemoteMethod(kind.name, CONVERT, "turn")
         await self.turn(effect, Target(kind, method, b"[]"), turn, msgpack=False)

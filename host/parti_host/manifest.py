@@ -69,7 +69,7 @@ def read_manifest(body: bytes) -> Manifest:
         for name in entry.methods:
             if {".", "|"} & set(checked_name(name, "name of a method")):
                 raise ValueError(f"the method {name!r} of {kind} has . or | in its name: rename it")
-        # A host of 0.3 would ignore these fields, and acknowledge entries that it has not saved.
+        # Protocol 1 lacks these fields: a host may ignore them, and acknowledge unsaved entries.
         if manifest.protocol == 1 and (entry.logs or entry.resumable):
             raise ValueError(f"{kind} has logs or resumable methods: say protocol 2, not 1")
         _check_logs(kind, entry)

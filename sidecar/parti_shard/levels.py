@@ -3,11 +3,10 @@
 Two versions run side by side during an upgrade, and a member must exit if it cannot read a log
 entry. So the replicated table holds a level. Members read every format that they know, but write
 only what the cluster's level allows. The leader raises the level by one when every member supports
-the next one, and it never falls. A new cluster starts at the setting `initial_level`. At level 1
-every byte is as version 0.1 writes it.
+the next one, and it never falls. A new cluster starts at the setting `initial_level`.
 
-All encoded data begins with its level (in place of 0.1's format version, which is 1), so decoders
-know what follows. CONTRIBUTING.md describes how to add a format.
+All encoded data begins with its level, so decoders know what follows.
+CONTRIBUTING.md describes how to add a format.
 """
 
 from __future__ import annotations
@@ -21,16 +20,16 @@ FIRST_LEVEL: Final = 1
 
 
 class Level(msgspec.Struct, frozen=True):
-    """The first version that supports a level, and the features that the level adds."""
+    """The first supported release that knows a level, and the features that the level adds."""
 
     version: str
     brings: tuple[str, ...]
 
 
 LEVELS: Final = {
-    1: Level("0.1", ("all that version 0.1 writes",)),
+    1: Level("0.14", ("the first formats",)),
     2: Level(
-        "0.2",
+        "0.14",
         (
             "members say with their sessions which level their program can",
             "a program that cannot follow the cluster's level gets no session",
@@ -38,7 +37,7 @@ LEVELS: Final = {
         ),
     ),
     3: Level(
-        "0.3",
+        "0.14",
         (
             "moves are announced, and owners release in a quiet moment",
             "memory can be handed from owner to owner",
@@ -46,14 +45,14 @@ LEVELS: Final = {
         ),
     ),
     4: Level(
-        "0.4",
+        "0.14",
         (
             "packed frames between members may carry further fields",
             "members that do not vote get fewer heartbeats",
         ),
     ),
     5: Level(
-        "0.6",
+        "0.14",
         (
             "members have a node, and voters are spread over nodes",
             "partitions return to a member that has restarted",

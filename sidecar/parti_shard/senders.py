@@ -2,8 +2,7 @@
 
 They run beside short-lived programs without a disk. A suffix of the name marks a sender, because
 the name is in the table at every level and from the entry that admits the member, before it could
-be promoted. User-chosen names contain no space, so they cannot end in the suffix. parti 0.1 admits
-no senders.
+be promoted. User-chosen names contain no space, so they cannot end in the suffix.
 """
 
 from __future__ import annotations

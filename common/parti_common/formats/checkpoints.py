@@ -43,15 +43,13 @@ class Checkpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     dead_letters: int = 0
     gaps: int = 0
     error: str = ""  # why the position does not advance
-    # Version 0.2 ignores the following fields and drops them when it writes.
     active: bool = False  # the owner has not made its final commit
     crashes: int = 0  # recent owners that exited without a final commit
     suspect: str = ""  # the position of a record that runs alone after such a crash
     suspect_runs: int = 0  # runs of that record that started and did not return
-    # So do versions 0.3 and 0.4 with these.
     proofs: tuple[str, ...] = ()  # the endings of `position` and of each of `ahead`
     stopped: str = ""  # why nothing is read until a user sets the position
-    # So do versions up to 0.7 with these, which only partition 0 has.
+    # Only partition 0 has the following fields.
     strays: int | None = None  # the source's records that no partition reads
     stray_text: str = ""  # where they are
 

@@ -6,18 +6,16 @@ from typing import Final
 
 from parti_proto import app_pb2
 
-# A message header that marks a call from the HTTP call route or the CLI. Workers of 0.2 ignore it,
-# whereas they would refuse a new field of the call. Newer workers add a `code` to a refusal, and
-# refuse a reused id.
+# A message header that marks a call from the HTTP call route or the CLI. A worker then adds a
+# `code` to a refusal, and refuses a reused id.
 ROUTE_HEADER: Final = "parti-entity-route"
 NOT_FOUND: Final = "NOT_FOUND"  # the worker has no such kind or method
 CONFLICT: Final = "CONFLICT"  # the call's id was used with other arguments
-# Follows the method's name in a call that cancels another. A worker of 0.2 would ignore a new field
-# and run the method; it refuses a name that it does not know.
+# Follows the method's name in a call that cancels another.
 CANCEL_SUFFIX: Final = "|cancel"
-# Precedes a repair's name in place of a method's. Workers before 0.4 refuse such a call.
+# Precedes a repair's name in place of a method's.
 REPAIR_PREFIX: Final = "|"
-# The built-in method that saves an entity in the current version. Workers before 0.7 refuse it.
+# The built-in method that saves an entity in the current version.
 CONVERT: Final = "|convert"
 REPAIRS_VARIABLE: Final = "PARTI_ENTITY_REPAIRS"  # "true" lets a worker or host accept repairs
 

@@ -39,7 +39,7 @@ def unanswered(asker: str) -> admin_pb2.Health:
 
 
 def link_text(peer: str, failure: str) -> str:
-    """Return the text of a failing link. Members up to 0.8 name the peer only in this text."""
+    """Return the text of a failing link."""
     return f"the link to {peer} {failure}"
 
 

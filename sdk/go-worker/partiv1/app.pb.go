@@ -1465,7 +1465,7 @@ type Welcome struct {
 	BoottimeMs      uint64 `protobuf:"varint,20,opt,name=boottime_ms,json=boottimeMs,proto3" json:"boottime_ms,omitempty"`                  // the sidecar's CLOCK_BOOTTIME when it sent this; see Lease
 	MemoryBytesMax  uint64 `protobuf:"varint,21,opt,name=memory_bytes_max,json=memoryBytesMax,proto3" json:"memory_bytes_max,omitempty"`    // larger memory is not passed on; 0: the sidecar passes on none
 	Packed          bool   `protobuf:"varint,22,opt,name=packed,proto3" json:"packed,omitempty"`                                            // frames may be packed in both directions; see stream.proto
-	WorkerSilenceMs uint32 `protobuf:"varint,30,opt,name=worker_silence_ms,json=workerSilenceMs,proto3" json:"worker_silence_ms,omitempty"` // the sidecar's setting; 0 from a sidecar older than 0.4
+	WorkerSilenceMs uint32 `protobuf:"varint,30,opt,name=worker_silence_ms,json=workerSilenceMs,proto3" json:"worker_silence_ms,omitempty"` // the sidecar's setting
 	HealthEveryMs   uint32 `protobuf:"varint,31,opt,name=health_every_ms,json=healthEveryMs,proto3" json:"health_every_ms,omitempty"`       // how often to send a HealthReport; 0: make no checks
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2652,7 +2652,7 @@ type SidecarFrame struct {
 	Cancel  []*Cancel              `protobuf:"bytes,5,rep,name=cancel,proto3" json:"cancel,omitempty"`
 	Revoke  []*Revoke              `protobuf:"bytes,6,rep,name=revoke,proto3" json:"revoke,omitempty"`
 	Closed  string                 `protobuf:"bytes,7,opt,name=closed,proto3" json:"closed,omitempty"` // not empty: the sidecar dismisses this worker, for this reason
-	// The machine-readable reason; not set by older sidecars. CONFLICT: another worker has attached,
+	// The machine-readable reason. CONFLICT: another worker has attached,
 	// so exit and do not reattach. DRAINING: everything is handed over, as requested with `closing`.
 	ClosedReason  Reason       `protobuf:"varint,8,opt,name=closed_reason,json=closedReason,proto3,enum=parti.v1.Reason" json:"closed_reason,omitempty"`
 	Memory        *MemoryPiece `protobuf:"bytes,20,opt,name=memory,proto3" json:"memory,omitempty"` // for an Assign with `memory_follows`; ignore it if that epoch has ended

@@ -226,10 +226,10 @@ type ErrorDetail struct {
 	Epoch        uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                                     // epoch of the partition as known to the refuser, 0 if unknown
 	TableIndex   uint64                 `protobuf:"varint,6,opt,name=table_index,json=tableIndex,proto3" json:"table_index,omitempty"`         // log index of the table that the refusal is based on
 	Message      string                 `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`                                  // human-readable
-	// The exact reason, if version 0.1 does not know it. Clients that know it prefer it to `reason`.
+	// The exact reason, if `reason` is an older stand-in for it. Clients that know it prefer it.
 	NewerReason Reason `protobuf:"varint,8,opt,name=newer_reason,json=newerReason,proto3,enum=parti.v1.Reason" json:"newer_reason,omitempty"`
 	// Sidecars set it when `executed` is NO. Check it before retrying: in a missing or empty detail,
-	// `executed` defaults to NO, but this to false. Version 0.1 never sets it; workers need not.
+	// `executed` defaults to NO, but this to false. Workers need not set it.
 	NotExecuted bool `protobuf:"varint,9,opt,name=not_executed,json=notExecuted,proto3" json:"not_executed,omitempty"`
 	// The cluster's partition count, if a worker refused a key that belongs to another partition; else 0.
 	Partitions uint32 `protobuf:"varint,10,opt,name=partitions,proto3" json:"partitions,omitempty"`

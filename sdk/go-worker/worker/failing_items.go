@@ -48,8 +48,8 @@ func (f *failingItems) at(now time.Time) *pb.FailingItems {
 	return found
 }
 
-// keepReporting reports while items fail, and once afterwards. Errors are ignored, because a
-// sidecar before 0.9 has no such call.
+// keepReporting reports while items fail, and once afterwards. Errors are ignored, because
+// the reports only feed metrics.
 func (f *failingItems) keepReporting(ctx context.Context, sidecar pb.WorkerClient, set string) {
 	for before := uint32(0); sleep(ctx, itemReportEvery); {
 		failing := f.at(time.Now())

@@ -39,7 +39,7 @@ GO_AWAY: Final = 7  # asks the origin to close the WebSocket with code 1012
 TRAILERS: Final = 8
 
 # The response is complete, but the server still takes the request's body. The origin may end the
-# stream with its END. An origin of 0.3 ignores the number, and waits for the owner's END.
+# stream with its END.
 RESPONSE_ENDS: Final = 1
 
 Frame = tuple[int, int, int, bytes]

@@ -24,8 +24,8 @@ from parti_shard.messages.arrival import Arrival
 WINDOW_S: Final = 30
 FAILING_KEYS_MAX: Final = 1_024
 
-# How errors appear in the text of a failure that lacks `indirect`: from the SDKs up to 0.7, from
-# Go's of 0.8, or from an HTTP worker. The text of Go's standard library marks a timeout.
+# How errors appear in the text of a failure that lacks `indirect`, as from a hand-written worker
+# or an HTTP worker. The text of Go's standard library marks a timeout.
 _INDIRECT: Final = re.compile(
     r"\(executed: \w+\)|\bPartiError: |\bTimeoutError: |context deadline exceeded| has timed out$"
 )

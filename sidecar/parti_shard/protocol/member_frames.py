@@ -49,7 +49,7 @@ class Renew(msgspec.Struct, frozen=True):
     # The (partition, epoch) pairs for which the member admits no more messages.
     released: tuple[tuple[PartitionId, Epoch], ...] = ()
     # The load per partition since the last report. A load of 0 marks a partition that the worker
-    # failed to start: the format of version 0.1 has no other field for that.
+    # failed to start: the format of level 1 has no other field for that.
     load: tuple[tuple[PartitionId, int], ...] = ()
     # For released epochs that the member revoked itself: how long ago, in ms (level 3).
     paused: tuple[tuple[PartitionId, int], ...] = ()

@@ -16,7 +16,7 @@ NAMED_MAX = 5  # the most members that one error message lists
 
 
 def check_level(table: Table) -> None:
-    """Raise PartiError below level 2, where members of version 0.1 may still rejoin."""
+    """Raise PartiError below level 2, whose formats cannot hold a split."""
     if table.level < 2:
         text = (
             f"a split needs level 2, and the cluster is at level {table.level}: `parti level` "
@@ -54,7 +54,7 @@ async def check_workers(sidecar: RunningSidecar, member: Member) -> None:
         more = f"; and {len(doubts) - NAMED_MAX} more" if len(doubts) > NAMED_MAX else ""
         text = (
             f"{'; '.join(doubts[:NAMED_MAX])}{more}. A split moves keys to new partitions, so "
-            "each worker needs an SDK of 0.2 or later, and its on_assigned a parameter `lineage`. "
+            "each worker's on_assigned needs a parameter `lineage`. "
             "Force the split only if the application keeps no state and no fence by partition"
         )
         refuse(Reason.CONFLICT, text)

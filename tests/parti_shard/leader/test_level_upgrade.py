@@ -13,7 +13,7 @@ from parti_shard.state_machine.table import Table
 
 A, B, C = MemberId(1), MemberId(2), MemberId(3)
 HOUR_MS = 3_600_000
-OLD = "runs an older program: run parti 0.2 or later there"
+OLD = "runs an older program: run parti 0.14 or later there"
 AWAY = "is away: start it, or remove it from the cluster"
 
 

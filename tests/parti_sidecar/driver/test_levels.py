@@ -24,7 +24,7 @@ from tests.support.memory_storage import MemoryStorage
 from tests.support.waiting import until
 
 ME, TWO = MemberId(1), MemberId(2)
-WORDS = "this cluster is at level 2: run parti 0.2 or later here"
+WORDS = "this cluster is at level 2: run parti 0.14 or later here"
 
 
 @pytest.fixture
@@ -127,7 +127,7 @@ async def test_a_refused_raise_names_the_blocking_members(harness: DriverHarness
         raise_ordered(run.member)
     assert refused.value.failure.reason is Reason.CONFLICT
     run.driver.peer_heard(hello(ME, TWO, 1))
-    with pytest.raises(PartiError, match=r"m2 runs an older program: run parti 0\.2 or later"):
+    with pytest.raises(PartiError, match=r"m2 runs an older program: run parti 0\.14 or later"):
         raise_ordered(run.member)
     all_say(harness, 2)
     assert raise_ordered(run.member).level == 2

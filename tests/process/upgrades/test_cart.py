@@ -72,7 +72,7 @@ async def test_the_released_cart_rolls_to_today_without_a_failed_call(cart_comma
             for cart in range(CARTS):
                 load.create_task(shoppers.shop(cart))
             await shoppers.wait_for_progress()
-            # The second step starts a released worker on the database that today's code has migrated.
+            # The second step starts a released worker on the database of today's code.
             for name, programs in (("m3", TODAY), ("m2", old), ("m2", TODAY), ("m1", TODAY)):
                 await asyncio.to_thread(replace, cluster, name, programs, cart_command(programs))
                 await shoppers.wait_for_progress()

@@ -34,7 +34,7 @@ async def test_both_sides_log_the_refusal_the_cluster_serves_and_the_remedy_work
             await asyncio.to_thread(cluster.start, ["m3"])
             await eventually(lambda: has_logged("m3"), "the upgraded member logs the remedy")
             await eventually(lambda: has_logged("m1") or has_logged("m2"), "an old one does")
-            await asyncio.gather(*(settled(each, len(each.sent) + 50) for each in senders))
+            await asyncio.gather(*(settled(each, 50) for each in senders))
         assert set(harness.judge().outcomes) == {Outcome.ACKNOWLEDGED}
         states = [(await harness.status(name)).state for name in MEMBERS]
         assert states == ["joining", "ready", "ready"]

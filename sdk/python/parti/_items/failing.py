@@ -48,7 +48,7 @@ class Failing:
         return app_pb2.FailingItems(count=len(self._until_ms), name_hashes=hashes)
 
     async def keep_reporting(self, channel: Any, set_name: str) -> None:
-        """Report while items fail. Errors are ignored: a sidecar before 0.9 has no such call."""
+        """Report while items fail. Errors are ignored, because the reports are repeated."""
         method, every_s = "Worker/ReportItems", FAILING_REPORT_MS / 1000
         while True:
             if not self._until_ms:

@@ -13,7 +13,7 @@ from parti._transport.connection import Sidecar
 from parti._transport.watching import watch
 from parti_proto import kv_pb2
 
-# A revision and the id of its history. Sidecars before 0.5 leave the id empty.
+# A revision and the id of its history.
 Start = tuple[int, str]
 
 

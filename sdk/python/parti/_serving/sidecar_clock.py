@@ -35,7 +35,7 @@ class SidecarClock:
     def welcomed(self, theirs_ms: int, now_ms: int, took_s: float) -> None:
         """Estimate the offset from the welcome, and warn if the clocks differ.
 
-        The welcome was written at `theirs_ms` (0 from an older sidecar) and arrived `took_s` after
+        The welcome was written at `theirs_ms` (0 if unknown) and arrived `took_s` after
         it was requested.
         """
         if not theirs_ms:

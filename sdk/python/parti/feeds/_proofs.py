@@ -2,8 +2,8 @@
 
 A broker that has lost its newest records gives their numbers to new ones, so a number alone would
 skip those. The built-in sources therefore end each position with a proof, which they check against
-the broker. A checkpoint keeps the proofs in a field of their own, so that workers of 0.2 to 0.4 can
-still read its positions. Handlers get positions without proofs, because applications store, compare
+the broker. A checkpoint keeps the proofs in a field of their own, because stored positions may lack
+them. Handlers get positions without proofs, because applications store, compare
 and parse them.
 """
 

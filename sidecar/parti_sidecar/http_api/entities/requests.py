@@ -32,7 +32,7 @@ _arguments: Final = msgspec.json.Decoder(list[Raw] | dict[str, Raw]).decode
 
 
 class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The payload of a call. Workers of 0.2 accept all its fields but `stream`."""
+    """The payload of a call."""
 
     call: str
     id: str

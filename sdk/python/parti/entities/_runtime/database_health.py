@@ -86,9 +86,7 @@ async def _cluster_id(address: str) -> str:
 
 
 async def _report(address: str, problem: str) -> None:
-    """Tell the sidecar. A failure is ignored: reports are repeated, and a sidecar of 0.3 has no
-    such method.
-    """
+    """Tell the sidecar. A failure is ignored, because reports are repeated."""
     sidecar = Sidecar(address)
     try:
         with contextlib.suppress(grpc.aio.AioRpcError):

@@ -13,7 +13,7 @@ HELLO_BYTES_MAX: Final = 3_840  # sidecars accept 4 KiB, including the enclosing
 def fit_hello(hello: app_pb2.Hello) -> None:
     """Remove the versions, and then shared methods, until the hello fits.
 
-    Both are optional. Without them, the worker is treated like one of an older release.
+    Both are optional.
     """
     if hello.ByteSize() > HELLO_BYTES_MAX:
         hello.ClearField("entity_versions")

@@ -41,7 +41,7 @@ def receipt_id(key: bytes, call: Call) -> bytes:
 def arguments_id(name: bytes) -> bytes:
     """Return the id under which the hash of a call's arguments is kept.
 
-    The hash is a receipt of its own, because release 0.2 only reads receipts with three items.
+    The hash is a receipt of its own, because the stored form of a receipt has three items.
     """
     return name + b"a"
 

@@ -2,7 +2,7 @@
 
 SQL cannot decode a state, and a trigger that called Python would fail in every other program. So
 triggers only note the changed entities in `parti_changed`, and the store copies those. What a
-worker before 0.6 changes stays noted until a newer one copies it.
+program changes with plain SQL stays noted until a worker copies it.
 
 Each table has an idle trigger that is named by its id and goes when the table is dropped.
 """

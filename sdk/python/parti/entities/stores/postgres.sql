@@ -1,6 +1,6 @@
 -- Creates the entity tables in the first schema of the search path.
 -- postgres_routines.sql must follow.
--- Every write is a single statement, so a frozen client never holds a lock. Workers of 0.2 use
+-- Every write is a single statement, so a frozen client never holds a lock. Running workers use
 -- these tables and call these functions: keep their columns and signatures, and add no overloads.
 
 SELECT pg_advisory_xact_lock(hashtext('parti.entities'));  -- workers may start concurrently
