@@ -31,7 +31,6 @@ SHORT_RUNS = [
     ("gateway", "streams --seconds 0.6", "", "Load average"),
     ("gateway", "sockets --open 50 --busy 10 --seconds 1", "", "Load average"),
     ("entries", f"ways {BRIEFLY}", "", "send-many"),
-    ("entries", f"members {BRIEFLY}", "", "512 in flight"),
     ("entries", "packets", "", "two packets"),
     ("members", "roll --members 3", "PARTITIONS=16", ", 0 failed"),
     ("members", "idle --members 3 --seconds 1", "PARTITIONS=16, SETTLE_S=0", "mean member"),

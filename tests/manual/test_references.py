@@ -28,6 +28,7 @@ from parti_sidecar.metrics.catalog import CATALOG
 from tests.manual.commands import wrong_command
 from tests.manual.pages import CODE_PAGES, PAGES, ROOT, product_strings, words
 from tests.support.layout import SOURCE_FOLDERS
+from tests.surface.removals import removed
 from tools import render_docs
 
 PACKAGES = {path.name for folder in SOURCE_FOLDERS for path in (ROOT / folder).iterdir()}
@@ -156,6 +157,7 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
     known |= {"autoload_with", "include_name", "pg_restore"}  # of SQLAlchemy, Alembic, PostgreSQL
     known |= {"max_payload", "num_delivered"}  # of NATS
     known |= {"connect_lazy"}  # of tonic
+    known |= {*removed().values(), "store_watchers"}  # in the steps of the changelog
     known |= {"slow_cases"}  # a marker of the tests
     known |= {"batch_max", "delay_max", "waiting_max"}  # of the batcher in computing.md
     known |= {"autovacuum_vacuum_scale_factor", "transaction_timeout"}  # of PostgreSQL
