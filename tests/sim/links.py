@@ -26,7 +26,12 @@ from parti_sidecar.peer_api.link import (
 )
 from parti_sidecar.peer_api.raft_link import QUEUE_MESSAGES_MAX
 from parti_sidecar.peer_api.snapshot_transfer import SnapshotSender
-from parti_sidecar.rpc.frame_codec import forward_frame, result_batch
+from parti_sidecar.rpc.frame_codec import (
+    forward_frame,
+    is_packed,
+    result_batch,
+    unpack_forward_results,
+)
 from parti_sidecar.running.peers import PeerHandshake
 from tests.sim.actors import Pump
 from tests.sim.network import End
@@ -222,13 +227,13 @@ class ForwardLink(Link):
         process.driver.settle()
 
     def _results(self, data: bytes) -> None:
-        frame = peer_pb2.ForwardResults.FromString(data)
+        frame = peer_pb2.ForwardResults.FromString(data)  # a packed frame has no errors
         for error in frame.errors:
             if error.detail.reason == Reason.LEASE_EXPIRED:
                 self._refused(frame.id[error.position])
             if self.process.is_older:
                 error.detail.in_order = False
-        batch = result_batch(frame)
+        batch = unpack_forward_results(data) if is_packed(data) else result_batch(frame)
         self.process.router.peer_results(self.member, batch, self.process.now_ms())
         self.process.driver.settle()
 
