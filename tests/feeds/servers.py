@@ -100,6 +100,10 @@ class Broker:
         assert self._process is not None
         self._process.send_signal(number)
 
+    def wait(self) -> None:
+        assert self._process is not None
+        self._process.wait(START_S)
+
     def kill(self) -> None:
         if self._process is not None:
             self._process.kill()

@@ -1,8 +1,7 @@
-"""Has a release write entities to SQLite and PostgreSQL, and archives both databases.
+"""Has the last release write entities to SQLite and PostgreSQL, and archives both databases.
 
-`python -m tests.released.record_entities VERSION` creates `stored/entities-VERSION.tar.xz`,
-since 0.3 `stored/journal-VERSION.tar.xz` with exact and JSON state, and since 0.4
-`stored/logs-VERSION.tar.xz`.
+`python -m tests.released.record_entities [NAME...]` creates `stored/NAME-VERSION.tar.xz` for each
+name in `WRITERS`.
 """
 
 from __future__ import annotations
@@ -10,46 +9,98 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-import tarfile
 import tomllib
-from collections.abc import Sequence
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from typing import Final
 
+from tests.parti.entities.spellings import registries, usage
+from tests.released.applications import (
+    BILLING,
+    BOOKED,
+    FLEET,
+    KM,
+    MILES,
+    TABLE,
+    VEHICLES,
+    run,
+    run_version,
+)
 from tests.released.archives import STORED
-from tests.released.programs import RELEASES, released, released_tree
+from tests.released.databases import record
+from tests.released.programs import LAST_VERSION, Programs, released, released_tree
+from tests.sdks.releases.desks import write_desks
 from tests.support.postgres import running_postgres
 
-
-def record(write: Sequence[str], archive: Path) -> None:
-    """Run a command with the URL of each kind of database, and archive what it stored."""
-    with TemporaryDirectory() as folder, running_postgres() as server:
-        subprocess.run([*write, f"sqlite:///{folder}/entities.db"], check=True, timeout=90)
-        server.sql("CREATE SCHEMA shop")
-        subprocess.run([*write, f"{server.url}&search_path=shop"], check=True, timeout=90)
-        dump = server.run("pg_dump", "--schema=shop", "--inserts", "--no-owner", server.url)
-        plain_sql = [line for line in dump.splitlines(keepends=True) if not line.startswith("\\")]
-        Path(folder, "entities.sql").write_text("".join(plain_sql))
-        with tarfile.open(archive, "w:xz", preset=9) as packed:
-            packed.add(folder, "")
+REGISTRIES: Final = 13  # these seeds have each key, row and field
+Writer = Callable[[Programs, str, Path], object]
 
 
-def record_journal(version: str) -> None:
-    """Record with the release's source and test helpers, which need today's test packages."""
-    with released_tree(RELEASES[version]) as tree:
+def module(name: str, *arguments: str) -> Writer:
+    return lambda programs, url, _: run(programs, f"tests.released.{name}", url, *arguments)
+
+
+def write_journal(_programs: Programs, url: str, _folder: Path) -> None:
+    """Run the release's source and test helpers, which need today's test packages."""
+    with released_tree() as tree:
         tools = tomllib.loads((tree / "pyproject.toml").read_text())["tool"]
         path = (str(tree / folder) for folder in tools["pytest"]["ini_options"]["pythonpath"])
-        script = str(Path(__file__).with_name("journal.py"))
-        write = ["/usr/bin/env", f"PYTHONPATH={os.pathsep.join(path)}", sys.executable, script]
-        record(write, STORED / f"journal-{version}.tar.xz")
+        command = [sys.executable, str(Path(__file__).with_name("journal.py")), url]
+        environment = os.environ | {"PYTHONPATH": os.pathsep.join(path)}
+        subprocess.run(command, env=environment, check=True, timeout=90)
 
+
+def write_versions(programs: Programs, url: str, folder: Path) -> None:
+    """Let each version of the fleet drive once, and keep the file of shapes after each."""
+    shapes = b""
+    for version, trip in ((1, MILES), (2, KM)):
+        line = f"van(call_id='{version}').drive({trip})\n"
+        assert trip in run_version(programs, FLEET, version, "sandbox", url, 1, lines=line)
+        file = folder / f"shapes-{version}.json"
+        if shapes:
+            file.write_bytes(shapes)
+        run_version(programs, FLEET, version, "record", file)
+        shapes = file.read_bytes()
+
+
+def write_billing(programs: Programs, url: str, _folder: Path) -> None:
+    run_version(programs, BILLING, 1, "sandbox", url, 1, 0, BOOKED)
+
+
+def write_tables(programs: Programs, url: str, _folder: Path) -> None:
+    """Leave query tables over entities of two versions."""
+    run(programs, VEHICLES, url, 1, *"abc")
+    run(programs, "parti.entities", "table", url, *TABLE, "due:time")
+    run(programs, "parti.entities", "table", url, "Vehicle", "dates", "due:date")
+    run(programs, VEHICLES, url, 2, "a")
+
+
+def write_rows(programs: Programs, url: str, folder: Path, step: str = "fill") -> None:
+    """Fill generated generic entities. Their sources are archived, so the generator may change."""
+    for seed in range(REGISTRIES):
+        (folder / f"{seed}.py").write_text(registries.source(seed))
+    run(programs, usage.__name__, step, folder, url)
+
+
+WRITERS: Final[dict[str, Writer]] = {
+    "entities": module("shop"),
+    "journal": write_journal,
+    "logs": module("chat"),
+    "unions": module("unions", "old", "book"),
+    "receipts": module("receipts"),
+    "generics": module("generics"),
+    "versions": write_versions,
+    "billing": write_billing,
+    "tables": write_tables,
+    "rows": write_rows,
+    "desks": write_desks,
+}
 
 if __name__ == "__main__":
-    version = sys.argv[1]
-    shop = released(RELEASES[version]).with_sdk("tests.released.shop")
-    record(shop, STORED / f"entities-{version}.tar.xz")
-    if version != "0.2.0":
-        record_journal(version)
-    if version not in ("0.2.0", "0.3.0"):
-        chat = released(RELEASES[version]).with_sdk("tests.released.chat")
-        record(chat, STORED / f"logs-{version}.tar.xz")
+    with running_postgres() as server:
+        for name in sys.argv[1:] or WRITERS:
+            archive = STORED / f"{name}-{LAST_VERSION}.tar.xz"
+            record(
+                partial(WRITERS[name], released()), archive, server, REGISTRIES * (name == "rows")
+            )

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import subprocess
 from datetime import timedelta
 
 import pytest
@@ -12,27 +10,14 @@ from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Log
 from tests.parti_host.conftest import app  # noqa: F401 - a fixture
 from tests.parti_host.hosted import Hosted
-from tests.released.archives import STORED, unpack
+from tests.released.archives import each_archive
 from tests.released.chat import ENTRIES, Chat
 from tests.released.journal import EXACT, Journal
-from tests.released.programs import RELEASE_0_2, released
 from tests.released.shop import KEYS, LINE, NOW, Ledger, Order
-from tests.support.postgres import running_postgres
-
-
-@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.process)])
-def url(request, archive, tmp_path):
-    unpack(archive, tmp_path)
-    if request.param == "sqlite":
-        yield f"sqlite:///{tmp_path}/entities.db"
-        return
-    with running_postgres() as server:
-        server.sql((tmp_path / "entities.sql").read_text())
-        yield f"{server.url}&search_path=shop"
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize("archive", sorted(STORED.glob("entities-*")), ids=lambda path: path.name)
+@each_archive("entities")
 async def test_states_receipts_reminders_and_tells_of_a_release_are_kept(url):
     async with Sandbox(Order, Ledger, store=url, now=NOW + timedelta(seconds=10)) as box:
         for key in KEYS:
@@ -46,7 +31,7 @@ async def test_states_receipts_reminders_and_tells_of_a_release_are_kept(url):
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize("archive", sorted(STORED.glob("journal-*")), ids=lambda path: path.name)
+@each_archive("journal")
 async def test_exact_and_json_state_of_a_release_are_kept(url, app):  # noqa: F811
     async with Sandbox(Journal, store=url, now=NOW) as box:
         assert await box.entity(Journal, "exact").described() == repr(EXACT)
@@ -60,7 +45,7 @@ async def test_exact_and_json_state_of_a_release_are_kept(url, app):  # noqa: F8
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize("archive", sorted(STORED.glob("logs-*")), ids=lambda path: path.name)
+@each_archive("logs")
 async def test_logs_of_a_release_are_kept_and_can_grow(url):
     async with Sandbox(Chat, store=url, now=NOW) as box:
         for key in KEYS:
@@ -69,21 +54,3 @@ async def test_logs_of_a_release_are_kept_and_can_grow(url):
         await box.restart()
         for key in KEYS:
             assert await box.entity(Chat, key).read() == (1, [*ENTRIES[1:], LINE])
-
-
-class ScheduledOrder(Order, name="order"):
-    async def schedule(self) -> None:
-        self.remind(ScheduledOrder.note, "cron", cron="0 9 * * *", timezone="UTC")
-
-
-@pytest.mark.external
-async def test_a_worker_of_0_2_keeps_a_cron_reminder_for_newer_code(tmp_path):
-    url = f"sqlite:///{tmp_path}/entities.db"
-    async with Sandbox(ScheduledOrder, store=url, now=NOW - timedelta(days=1)) as box:
-        await box.entity(ScheduledOrder, "cron").schedule()
-    command = released(RELEASE_0_2).with_sdk("tests.released.shop", url)
-    await asyncio.to_thread(subprocess.run, command, check=True, capture_output=True, timeout=90)
-    async with Sandbox(Order, Ledger, store=url, now=NOW) as box:
-        for hours in (1, 8):
-            await box.advance(timedelta(hours=hours))
-        assert await box.entity(Order, "cron").read() == ({}, ["cron", "cron"])

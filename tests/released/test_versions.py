@@ -1,42 +1,27 @@
-"""The programs, data and shapes of release 0.6 with typed versions work beside today's."""
+"""Callers and workers of the last release with typed versions work beside today's."""
 
 from __future__ import annotations
 
 import asyncio
-import shutil
-import subprocess
 from asyncio.subprocess import PIPE
-from contextlib import AsyncExitStack, asynccontextmanager
-from pathlib import Path
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 
 import pytest
 
 from parti.testing import FakeSidecar
-from tests.released.programs import RELEASE_0_6, TODAY, released
+from tests.released.applications import FLEET, KM, MILES, deployed
+from tests.released.programs import TODAY, released
 
 pytestmark = [pytest.mark.external, pytest.mark.timeout(400)]
-MILES, KM = "Trip(distance=10)", "Trip(distance=16)"
 
 
 @pytest.fixture
-def program(tmp_path):
-    """Return a function that gives the command of an application's version under a release."""
-    pythons = {"0.6": released(RELEASE_0_6).python, "today": TODAY.python}
-    for version in (1, 2):
-        folder = shutil.copytree(Path(__file__).with_name("fleet"), tmp_path / str(version))
-        (folder / f"fleet_v{version}.py").rename(folder / "fleet.py")
-    return lambda release, version: [pythons[release], "-E", tmp_path / str(version) / "main.py"]
-
-
-def test_the_shapes_of_0_6_pass_and_can_be_completed(program, tmp_path):
-    file = tmp_path / "shapes.json"
-    for version in (1, 2):
-        subprocess.run([*program("0.6", version), "record", file], check=True, timeout=90)
-        recorded = file.read_bytes()
-        subprocess.run([*program("today", version), "check", file], check=True, timeout=90)
-        assert file.read_bytes() == recorded
-    subprocess.run([*program("today", 2), "record", file], check=True, timeout=90)
-    assert "replay()" in file.read_text().partition("results and functions")[2]
+def program():
+    """Yield a function that gives the command of an application's version under a release."""
+    pythons = {"last": released().python, "today": TODAY.python}
+    with ExitStack() as stack:
+        mains = {version: stack.enter_context(deployed(FLEET, version)) for version in (1, 2)}
+        yield lambda release, version: [pythons[release], "-E", mains[version]]
 
 
 @asynccontextmanager
@@ -49,7 +34,7 @@ async def running(*command):
         await process.wait()
 
 
-async def test_callers_and_workers_of_0_6_and_today_convert_each_value_once(program, tmp_path):
+async def test_callers_and_workers_of_both_releases_convert_each_value_once(program, tmp_path):
     def worker(release, version, days=0):
         store = f"sqlite:///{tmp_path}/fleet.db"
         return running(*program(release, version), "work", sidecar.address, store, str(days))
@@ -71,24 +56,24 @@ async def test_callers_and_workers_of_0_6_and_today_convert_each_value_once(prog
 
     async with AsyncExitStack() as stack:
         sidecar, callers, count = await stack.enter_async_context(FakeSidecar(partitions=1)), {}, 0
-        for pair in (("0.6", 1), ("0.6", 2), ("today", 1), ("today", 2)):
+        for pair in (("last", 1), ("last", 2), ("today", 1), ("today", 2)):
             caller = running(*program(*pair), "call", sidecar.address)
             callers[pair] = await stack.enter_async_context(caller)
-        async with worker("0.6", 1):
-            await drive("0.6", 1, MILES)
+        async with worker("last", 1):
+            await drive("last", 1, MILES)
             await drive("today", 1, MILES)
             outcome = await ask("today", 2, "listed(van(timeout=1).replay())")
             assert outcome.startswith(("NotExecuted", "UnknownOutcome")), "it waits"
         async with worker("today", 1):
-            await drive("0.6", 1, MILES)
+            await drive("last", 1, MILES)
             await read("today", 2, KM)
-        for release in ("0.6", "today"):
+        for release in ("last", "today"):
             async with worker(release, 2):
-                await drive("0.6", 2, KM)
+                await drive("last", 2, KM)
                 await drive("today", 2, KM)
                 count += 1
-                await ask("0.6", 1, f"van().drive({MILES})")
-                for call_id in (3, 4):  # receipts of today's version 1, and of version 2 under 0.6
+                await ask("last", 1, f"van().drive({MILES})")
+                for call_id in (3, 4):  # receipts of today's version 1, and of the release's 2
                     assert await ask("today", 2, f"van(call_id='{call_id}').drive({KM})") == KM
         async with worker("today", 2, days=2):
             while (noted := await ask("today", 2, "van().noted()")).count(",") < 2 * count - 1:  # noqa: ASYNC110

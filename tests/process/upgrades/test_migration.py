@@ -1,15 +1,13 @@
-"""Data that release 0.5 saved passes through two typed conversions on PostgreSQL, under load."""
+"""The last release's data passes through two typed conversions on PostgreSQL, under load."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-import shutil
 import sys
 from asyncio.subprocess import PIPE
 from collections import Counter
 from contextlib import AsyncExitStack, asynccontextmanager
-from pathlib import Path
 
 import pytest
 
@@ -17,7 +15,8 @@ import parti
 from parti_cli.dev.cluster import DevCluster
 from tests.process.ports import claimed_base_port
 from tests.process.upgrades.roll_steps import WAIT_S, replace, until
-from tests.released.programs import RELEASE_0_5, TODAY, released
+from tests.released.applications import BILLING, billing_model, deployed
+from tests.released.programs import TODAY, released
 from tests.support.postgres import make_due, running_postgres
 
 pytestmark = [
@@ -28,23 +27,8 @@ pytestmark = [
     pytest.mark.timeout(900),
 ]
 
-# The keys that rest from 0.5 on, and those that a caller of each version keeps calling.
+# The keys that rest after the first calls, and those that a caller of each version keeps calling.
 KEYS = {group: [f"{group}-{number}" for number in range(6)] for group in ("idle", 1, 2, 3)}
-
-
-def deployed(folder, version):
-    """Return the program of a version, whose classes are always in the module `billing`."""
-    folder = shutil.copytree(Path(__file__).with_name("billing"), folder / str(version))
-    (folder / f"billing_v{version}.py").rename(folder / "billing.py")
-    return str(folder / "main.py")
-
-
-def model(count):
-    items = [
-        ["Credit" if at % 2 else "Charge", (-1) ** at * (at + 1), "UTC" if at % 3 else "CET"]
-        for at in range(count)
-    ]
-    return [items, items, [item for at, item in enumerate(items) if at % 5 < 2]]
 
 
 @asynccontextmanager
@@ -72,8 +56,7 @@ async def calling(command, keys, booked):
 
 
 async def test_all_values_equal_the_model_after_three_versions(tmp_path):
-    old, booked = released(RELEASE_0_5), Counter()
-    mains = {version: deployed(tmp_path, version) for version in (1, 2, 3)}
+    old, booked = released(), Counter()
 
     def worker(programs, version):
         return [programs.python, "-E", mains[version], "work", database.url]
@@ -87,6 +70,7 @@ async def test_all_values_equal_the_model_after_three_versions(tmp_path):
             await asyncio.to_thread(replace, cluster, name, TODAY, worker(TODAY, version))
 
     async with AsyncExitStack() as stack:
+        mains = {version: stack.enter_context(deployed(BILLING, version)) for version in (1, 2, 3)}
         database = stack.enter_context(running_postgres())
         port = stack.enter_context(claimed_base_port())
         cluster = stack.enter_context(DevCluster(tmp_path / "dev", sidecar_command=old.sidecar))
@@ -106,5 +90,5 @@ async def test_all_values_equal_the_model_after_three_versions(tmp_path):
                 reply = await client.send(
                     key=key, payload=b'{"call": "Account.read"}', timeout=WAIT_S
                 )
-                assert json.loads(reply.payload) == {"ok": [key, model(count)]}
+                assert json.loads(reply.payload) == {"ok": [key, billing_model(count)]}
     sys.stdout.write(f"{booked.total()} calls of {len(booked)} accounts\n")

@@ -1,145 +1,69 @@
-"""Applications of 0.3, 0.4 and today take turns on one database, each with its own SDK and host.
-
-Each release adds a nested field to the items. Every deployment edits, adds and removes items, and
-must read all that it declares as a plain list with the same edits has it.
-"""
+"""Applications in TypeScript and Go continue with what each release's SDK and host have stored."""
 
 from __future__ import annotations
 
-import os
-import shutil
-from pathlib import Path
+import asyncio
 
 import pytest
 
-from tests.kube.testbed.commands import run
-from tests.programs import BUILD_S, Built, program
-from tests.released.programs import (
-    LAST_RELEASE,
-    RELEASE_0_3,
-    RELEASE_0_4,
-    TODAY,
-    released,
-    released_tree,
-)
-from tests.sdks.deployment import deployment, wait_until, with_host
-from tests.support.sdks import go_app, node_tool, typescript_sdk
-from tools.sdk_packages import GO_MODULE
+from tests.parti.entities.table_helpers import command
+from tests.released.archives import each_archive, version_of
+from tests.released.conftest import postgres, url  # noqa: F401 - fixtures
+from tests.released.programs import TODAY, released
+from tests.sdks.deployment import WAIT_S, deployment, with_host
+from tests.sdks.releases.desks import LANGUAGES, application, new_item
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(1200)]
 
-HERE = Path(__file__).parent
-COMMITS = {"0.3": RELEASE_0_3, "0.4": RELEASE_0_4}
-OLDEST_GO = ("go", "0.3")
-DEPLOYMENTS = [
-    ("typescript", "today"),
-    ("go", "today"),
-    ("typescript", "0.3"),
-    ("go", "0.4"),
-    ("typescript", "0.4"),
-    OLDEST_GO,
-    ("typescript", "today"),
-    ("go", "today"),
-]
+
+@pytest.fixture(scope="module")
+def commands(tmp_path_factory):
+    return {x: application(x, tmp_path_factory.mktemp(x) / "app") for x in LANGUAGES}
 
 
-def sdks_of(commit: str) -> Path:
-    """Return the folder `sdk` of a release, with its TypeScript compiled."""
-
-    def build(home: Path) -> None:
-        with released_tree(commit) as tree:
-            for language in ("typescript", "go"):
-                shutil.copytree(tree / "sdk" / language, home / "released-sdks" / language)
-        sdk = home / "released-sdks/typescript"
-        (sdk / "node_modules").symlink_to(program("typescript-tools"))
-        run([node_tool("tsc"), "--noCheck"], folder=sdk, deadline_s=BUILD_S)
-
-    return Built(commit[:12], build).get("released-sdks")
+def archived_item(number: int, version: tuple[int, ...]) -> dict:
+    """Return an item with the fields that the application had in that release, and defaults."""
+    item = new_item(number)
+    if version < (0, 14):
+        item["home"]["zip"] = ""
+    if version < (0, 4):
+        item["note"] = ""
+    return item
 
 
-def application(language: str, release: str, folder: Path, commit: str = "") -> list[str]:
-    """Build a release's application with that release's SDK, or with the SDK of `commit`."""
-    folder.mkdir()
-    commit = commit or COMMITS.get(release, "")
-    if language == "typescript":
-        sdk = sdks_of(commit) / language if commit else typescript_sdk()
-        (folder / "node_modules").mkdir()
-        (folder / "node_modules/parti").symlink_to(sdk)
-        (folder / "node_modules/zod").symlink_to(program("typescript-tools") / "zod")
-        return ["node", shutil.copy(HERE / "app.mjs", folder), release]
-    for name in ("main.go", f"item_{release}.go", *(() if release == "0.3" else ("journal.go",))):
-        shutil.copy(HERE / "go" / name, folder)
-    if not commit:
-        return go_app(folder)
-    sdk = sdks_of(commit) / language
-    needs = f'require {GO_MODULE} v0.0.0\nreplace {GO_MODULE} => "{sdk}"\n'
-    (folder / "go.mod").write_text(f"module app\ngo 1.24\n{needs}")
-    command, environment = ["go", "build", "-trimpath"], {**os.environ, "CGO_ENABLED": "0"}
-    run(command, environment=environment, folder=folder, deadline_s=BUILD_S)
-    return [str(folder / "app")]
+def with_defaults(items: list[dict]) -> list[dict]:
+    return [{"note": "", **x, "home": {"zip": "", **x["home"]}} for x in items]
 
 
-def declared(item: dict, release: str) -> dict:
-    """Return the fields of an item that a release declares, with the defaults of missing ones."""
-    home = {"city": item["home"]["city"]}
-    if release == "today":
-        home["zip"] = item["home"].get("zip", "")
-    note = {} if release == "0.3" else {"note": item.get("note", "")}
-    return {"id": item["id"], "n": item["n"], "phase": item["phase"], "home": home, **note}
-
-
-def new_item(number: int, release: str) -> dict:
-    phase = {"kind": "open", "since": number} if number % 2 else {"kind": "sent", "by": "ann"}
-    home = {"city": f"city {number}", "zip": f"zip {number}"}
-    whole = {"id": number, "n": 0, "phase": phase, "home": home, "note": f"note {number}"}
-    return declared(whole, release)
-
-
-def test_no_value_is_wrong_after_any_deployment(tmp_path):
-    commands = {x: application(*x, tmp_path / "-".join(x)) for x in set(DEPLOYMENTS)}
-    desks, entries = {"typescript": [], "go": [], "both": [], "late": []}, []
+@each_archive("desks")
+def test_both_languages_read_and_edit_the_archived_states_of_both(url, archive, commands, tmp_path):  # noqa: F811
+    version = version_of(archive)
+    items = [archived_item(number, version) for number in (1, 2)]
+    entries = [*items] if version >= (0, 4) else []  # the first with logs
     with deployment(tmp_path) as cluster:
-
-        def call(method, key, *args):
-            answer = cluster.call(method, key, args)
-            assert "ok" in answer, answer
-            return answer["ok"]
-
-        for step, (language, release) in enumerate(DEPLOYMENTS):
-            host = released(COMMITS[release]) if release in COMMITS else TODAY
-            store = f"sqlite:///{tmp_path}/entities.db"
-            cluster.deploy(with_host(commands[language, release], store, host.python))
-            wait_until(lambda: "ok" in cluster.call("Desk.read", "ready"))
-            added = [new_item(3 * step + count, release) for count in (1, 2, 3)]
-            keys = [language, "both", *(["late"] if step >= DEPLOYMENTS.index(OLDEST_GO) else [])]
-            if (language, release) == OLDEST_GO:  # it refuses a state with nested unknown fields
-                keys = ["late"]
-                assert (
-                    "would lose" in cluster.call("Desk.count", "both", timeout_ms=3000)["message"]
-                )
-            for key in keys:
-                for item in added:
-                    call("Desk.add", key, item)
-                call("Desk.drop", key)
-                call("Desk.count", key)
-                desks[key] = [{**x, "n": x["n"] + 1} for x in [*desks[key], *added][1:]]
-                found = [declared(x, release) for x in call("Desk.read", key)]
-                assert found == [declared(x, release) for x in desks[key]], (language, release, key)
-            if release != "0.3":
-                entries.append(added[0])
-                found = [declared(x, release) for x in call("Journal.add", "both", added[0])]
-                assert found == [declared(x, release) for x in entries], (language, release)
+        cluster.deploy(["sleep", str(WAIT_S)])
+        asyncio.run(command("adopt", url, cluster.cluster.status("m1").cluster_id))
+        for number, language in enumerate(LANGUAGES, 3):
+            cluster.deploy(with_host(commands[language], url), serves="Desk.read")
+            added = new_item(number)
+            before, items = items, [{**x, "n": x["n"] + 1} for x in [*items, added][1:]]
+            entries.append(added)
+            for key in LANGUAGES:  # the language that wrote the archived entities of this key
+                assert with_defaults(cluster.call("Desk.read", key)["ok"]) == before, language
+                for method, *args in (("add", added), ("drop",), ("count",)):
+                    assert "ok" in cluster.call(f"Desk.{method}", key, args), language
+                assert with_defaults(cluster.call("Desk.read", key)["ok"]) == items, language
+                assert with_defaults(cluster.call("Journal.add", key, [added])["ok"]) == entries
 
 
-@pytest.mark.parametrize("language", ["typescript", "go"])
-def test_the_last_releases_sdk_works_with_todays_host_and_the_reverse(language, tmp_path):
-    old = application(language, "today", tmp_path / "old", LAST_RELEASE)
-    new = application(language, "today", tmp_path / "new")
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_the_last_releases_sdk_works_with_todays_host_and_the_reverse(language, commands, tmp_path):
+    old = application(language, tmp_path / "old", is_released=True)
     items, store = [], f"sqlite:///{tmp_path}/entities.db"
     with deployment(tmp_path) as cluster:
-        for command, host in ((old, TODAY), (new, released(LAST_RELEASE))):
-            cluster.deploy(with_host(command, store, host.python), serves="Desk.read")
-            items.append(new_item(len(items), "today"))
+        for program, host in ((old, TODAY), (commands[language], released())):
+            cluster.deploy(with_host(program, store, host.python), serves="Desk.read")
+            items.append(new_item(len(items)))
             assert "ok" in cluster.call("Desk.add", "a", items[-1:])
             assert cluster.call("Desk.read", "a") == {"ok": items}
             assert cluster.call("Journal.add", "a", items[-1:]) == {"ok": items}

@@ -1,18 +1,20 @@
 """Writes a value to each place where values travel, and reads it from there.
 
-It also runs with release 0.8, so that the two can read each other's data:
+With an unpacked archive, it compares today's readings with those that release 0.8 recorded:
 
-    python -m tests.parti.entities.spellings.places write|read RELEASE OTHER_RELEASE FOLDER COUNT
+    python -m tests.parti.entities.spellings.places FOLDER
 """
 
 from __future__ import annotations
 
+import contextlib
 import json
 import logging
 import re
 import sys
 from collections import Counter
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 
@@ -22,7 +24,7 @@ from parti.entities._model.logs import Entry
 from parti.entities._model.values.plain import pack, to_json, unpack
 from parti.entities._model.wire import Call
 from parti.entities.testing import check_shapes
-from tests.parti.entities.spellings.programs import Program, imported
+from tests.parti.entities.spellings.programs import imported
 
 PLACES = ("field", "entry", "argument", "result", "chunk", "error")
 # These give a reader only plain forms, which the same code writes for both releases.
@@ -71,39 +73,26 @@ def read(module, place, data):
     return method.result.receive(answer.ok, answer.exact, answer.members, msgpack=True)
 
 
-def _write_all(module, file):
-    """Write a class's shapes, and each value that this release itself can read again."""
-    check_shapes(file.with_suffix(".shapes"), module.Shop, record=True)
-    found = []
+def _write_all(module):
+    """Return the reading of each value that today's code can write, by its place and name."""
+    found = {}
     for place in (*PLACES, *UNTYPED_PLACES):
         for make in (module.value, module.misfit):
-            try:
-                data = write(module, place, make())
-                found.append((place, make.__name__, data.hex(), repr(read(module, place, data))))
-            except (*REFUSALS, KeyError, ValueError):
-                continue
-    file.write_text(json.dumps(found))
-    return len(found)
+            with contextlib.suppress(*REFUSALS, KeyError, ValueError):
+                found[place, make.__name__] = repr(
+                    read(module, place, write(module, place, make()))
+                )
+    return found
 
 
-def _read_all(module, file, own, program):
-    """Read the other release's values. Release 0.8 reads those that it can write, too."""
-    count, is_older = 0, own.name.startswith("0.8")
-    known = {(x[0], x[1]): x[2:] for x in json.loads(own.read_text())}
-    if not is_older:
-        check_shapes(file.with_suffix(".shapes"), module.Shop)
-    for place, name, text, expected in json.loads(file.read_text()):
-        if is_older and (place, name) not in known:
-            continue
+def _read_all(module, file, known, program):
+    """Read the values that release 0.8 has written, and return their number."""
+    check_shapes(file.with_suffix(".shapes"), module.Shop)
+    written = json.loads(file.read_text())
+    for place, name, text, expected in written:
         assert (place, name) in known, f"a {name} is no longer accepted as {place}"
-        count += 1
-        own_text, before = known[place, name]
-        if is_older and text == own_text:
-            continue  # it has written the same bytes
+        before = known[place, name]
         found = repr(read(module, place, data := bytes.fromhex(text)))
-        if is_older:  # it may misread its own data in the same way
-            assert _unnamed(found) in map(_unnamed, (expected, before)), (place, found, expected)
-            continue
         assert "'note'" in found or "'note'" not in expected, (place, found, expected)
         if place in UNTYPED_PLACES and not program.has_clear_plain_form:
             continue  # pydantic decodes it, and not as it does the plain spelling
@@ -114,7 +103,7 @@ def _read_all(module, file, own, program):
         # Between programs of today, a value keeps each type that it kept with release 0.8.
         if place in PLACES and expected == repr(getattr(module, name)()):
             assert _unnamed(before) == _unnamed(expected), (place, before, expected)
-    return count
+    return len(written)
 
 
 def _readings(module, place, data, expected):
@@ -128,24 +117,19 @@ def _unnamed(text):
     return re.sub(r"(?<=Model)\[.*?\](?=\(items)|(?<=\b2)\.0", "", text)
 
 
-def main(action, release, other, folder, count):
+def main(folder):
     logging.disable(logging.WARNING)
     counts = Counter()
-    for seed in range(int(count)):
-        own, theirs = (Path(folder, f"{x}-{seed}.json") for x in (release, other))
+    for seed, sources in json.loads(Path(folder, "programs.json").read_text()).items():
+        program, file = SimpleNamespace(**sources), Path(folder, f"0.8-{seed}.json")
         try:
-            with imported(Program(seed).spelled) as module:
-                if action == "write":
-                    counts["values"] += _write_all(module, own)
-                elif own.exists() and theirs.exists():
-                    counts["values"] += _read_all(module, theirs, own, Program(seed))
-                else:
-                    continue
-            counts["classes"] += 1
+            with imported(program.spelled) as module:
+                known = _write_all(module)
+            with imported(program.spelled) as module:
+                counts.update(classes=1, values=_read_all(module, file, known, program))
         except Exception as error:
-            if action == "read" or release != "0.8":
-                error.add_note(f"seed {seed}:{Program(seed).spelled.partition('rows: list[T]')[2]}")
-                raise
+            error.add_note(f"program {seed}:{program.spelled.partition('rows: list[T]')[2]}")
+            raise
     sys.stdout.write(json.dumps(counts))
 
 

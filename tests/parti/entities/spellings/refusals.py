@@ -1,8 +1,8 @@
-"""Lets validators of each style refuse turns of the generated classes, with any release.
+"""Lets validators of each style refuse turns of the classes in an unpacked archive.
 
 It prints each turn's outcome and what is saved afterwards. `reopen` runs another turn instead:
 
-    python -m tests.parti.entities.spellings.refusals refuse|reopen FOLDER SEED:STYLE...
+    python -m tests.parti.entities.spellings.refusals refuse|reopen FOLDER
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ import json
 import logging
 import sys
 import warnings
+from pathlib import Path
 
 import parti
 from parti.entities.testing import Sandbox
-from tests.parti.entities.spellings.programs import Program, Type, imported
+from tests.parti.entities.spellings.programs import imported
 
 # Each style defines `Account`, whose validator passes its cents to `check`.
 STYLES = {
@@ -65,44 +66,8 @@ def check(cents):
         raise ({", ".join(ERRORS)})[-1 - cents]("overdrawn")
     return cents
 """
-BANK = """
-OPENED = []
-def opened():
-    OPENED.append(Account(cents=5))
-    return OPENED[-1]
-class Bank(Shop):
-    notes: str = ""
-    async def note(self, text: str) -> None:
-        self.notes += text
-    async def save(self, place: str, cents: int) -> None:
-        self.notes += "."
-        given = value()
-        OPENED.pop().cents = cents
-        if place == "field":
-            self.field = given
-        else:
-            self.entries.append(given)
-    @parti.shared
-    async def saved(self) -> str:
-        return repr((self.field, await self.entries.read(0), len(self.notes)))
-"""
 NOTES = {"small": "", "large": "x" * 5_000}  # a large state is encoded in another way
 CASES = [*itertools.product(("field", "entry"), NOTES, ERRORS)]
-
-
-class BankProgram(Program):
-    """A generated class whose innermost type is an `Account`."""
-
-    def __init__(self, seed: int, style: str) -> None:
-        self._style = style
-        super().__init__(seed)
-
-    def _leaf(self, *, in_model: bool) -> Type:
-        is_generic = self._chance(0.15) and not in_model
-        is_unknown = (in_model or is_generic) and self._style in ("attrs", "struct")  # to pydantic
-        self._spelled.append(CHECK + STYLES["dataclass" if is_unknown else self._style])
-        found = Type("Account", "Account", "opened()", "None")
-        return self._model(found) if is_generic else found
 
 
 async def outcome(call) -> str:
@@ -131,13 +96,13 @@ async def run(module, step: str, store: str) -> dict[str, list[str]]:
     return found
 
 
-def main(step: str, folder: str, *programs: str) -> None:
+def main(step: str, folder: str) -> None:
     logging.disable(logging.CRITICAL)
     warnings.filterwarnings("ignore", "Pydantic serializer warnings")
     found = {}
-    for name in programs:
+    for name, source in json.loads(Path(folder, "programs.json").read_text()).items():
         seed, style = name.split(":")
-        with imported(BankProgram(int(seed), style).spelled + BANK) as module:
+        with imported(source) as module:
             cases = asyncio.run(run(module, step, f"sqlite:///{folder}/{seed}-{style}.db"))
         found |= {f"{name}, {case}": one for case, one in cases.items()}
     sys.stdout.write(json.dumps(found))

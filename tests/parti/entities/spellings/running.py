@@ -1,14 +1,18 @@
-"""Runs a module of this folder with the SDK of a release."""
+"""Runs a module of this folder on generated programs and the data that a release saved for them.
+
+An archive has the programs' sources in `programs.json`, so the generators may change, and the
+release's own results in `said.json`.
+"""
 
 import json
-import subprocess
 
-from tests.released.programs import ROOT
+from tests.released.applications import run
+from tests.released.archives import STORED, unpack
+from tests.released.programs import TODAY
 
 
-def run(release, module, *words):
-    """Return the JSON that the module prints."""
-    command = release.with_sdk(f"tests.parti.entities.spellings.{module}", *map(str, words))
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr[-5_000:]
-    return json.loads(done.stdout)
+def run_on_archive(name, folder, module, *words):
+    """Return the release's results, and the JSON that the module prints today."""
+    unpack(STORED / f"{name}.tar.xz", folder)
+    found = run(TODAY, f"tests.parti.entities.spellings.{module}", *words, folder)
+    return json.loads((folder / "said.json").read_text()), json.loads(found)

@@ -1,17 +1,18 @@
 """Generic entities that count visits by key, each written in another way.
 
-With any release, this visits each entity with JSON, and prints the programs with a wrong answer:
+With an unpacked archive of such programs after one round of visits, this visits each entity with
+JSON again, and prints the programs with a wrong answer:
 
-    python -m tests.parti.entities.spellings.styles FOLDER NUMBER_OF_EARLIER_VISITS
+    python -m tests.parti.entities.spellings.styles FOLDER
 """
 
 from __future__ import annotations
 
 import asyncio
-import itertools
 import json
 import logging
 import sys
+from pathlib import Path
 
 import parti
 from parti.entities.testing import Sandbox
@@ -162,17 +163,19 @@ async def counts(module, store: str, key: str, numbers) -> list[int | None]:
     return found
 
 
-def main(folder: str, earlier: int) -> None:
+def main(folder: str) -> None:
     logging.disable(logging.ERROR)
     wrong = []
-    for at, (style, row) in enumerate(itertools.product(AS_GIVEN | AS_TEXT, ROWS)):
-        key = [*KEYS][at // 2 % 2]
-        with imported(source(style, key, row)) as module:
-            visits = counts(module, f"sqlite:///{folder}/{at}.db", key, [1, earlier + 2, 1])
-            if asyncio.run(visits) != [2 * earlier + 1, 1, 2 * earlier + 2]:
-                wrong.append(f"{style}: dict[{key}, {row}]")
+    for at, (name, key, text) in enumerate(json.loads(Path(folder, "programs.json").read_text())):
+        with imported(text) as module:  # key 1 has had two visits, and key 3 none
+            if asyncio.run(counts(module, f"sqlite:///{folder}/{at}.db", key, [1, 3, 1])) != [
+                3,
+                1,
+                4,
+            ]:
+                wrong.append(name)
     sys.stdout.write(json.dumps(wrong))
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], int(sys.argv[2]))
+    main(sys.argv[1])

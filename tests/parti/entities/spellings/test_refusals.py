@@ -9,8 +9,7 @@ from parti.entities._model.kinds import kind_for
 from parti.entities.testing import Sandbox
 from tests.parti.entities.spellings.programs import HEAD, imported
 from tests.parti.entities.spellings.refusals import CHECK, NOTES, STYLES, outcome
-from tests.parti.entities.spellings.running import run
-from tests.released.programs import RELEASE_0_9, RELEASE_0_10, TODAY, released
+from tests.parti.entities.spellings.running import run_on_archive
 
 START = f"""{HEAD}{CHECK}
 import dataclasses
@@ -56,40 +55,20 @@ class Customer(pydantic.BaseModel):
 BUILT_WITHOUT_VALIDATORS = [style for style in STYLES if style != "struct"]
 
 
-def programs(count):
-    return [f"{seed}:{[*STYLES][seed % len(STYLES)]}" for seed in range(count)]
-
-
-@pytest.mark.external
-@pytest.mark.timeout(1_800)
-@pytest.mark.parametrize(
-    "names",
-    [
-        pytest.param(programs(18), id="18"),
-        pytest.param(
-            [f"{seed}:{style}" for seed in range(30) for style in STYLES],
-            id="180",
-            marks=pytest.mark.long,
-        ),
-    ],
-)
-def test_outcomes_and_saved_states_are_those_of_0_9(names, tmp_path):
-    """Replay a difference by giving its `SEED:STYLE` to `refusals.py`."""
-    found = []
-    for release in (released(RELEASE_0_9), TODAY):
-        (folder := tmp_path / release.version).mkdir()
-        found.append(run(release, "refusals", "refuse", folder, *names))
-    assert {x: y for x, y in found[1].items() if y != found[0][x]} == {}
-    own = [one for case, one in found[1].items() if case.endswith(("Overdrawn", "RuntimeError"))]
+@pytest.mark.process
+@pytest.mark.timeout(900)
+def test_outcomes_and_saved_states_are_those_of_0_9(tmp_path):
+    before, found = run_on_archive("refusals-0.9.0", tmp_path, "refusals", "refuse")
+    assert found == before
+    own = [one for case, one in found.items() if case.endswith(("Overdrawn", "RuntimeError"))]
     assert {error for error, _ in own} == {"Overdrawn", "RuntimeError"}
     assert all("cents=5" in saved and "cents=-" not in saved for _, saved in own)
 
 
-@pytest.mark.external
+@pytest.mark.process
 @pytest.mark.timeout(900)
 def test_refused_values_that_0_10_has_saved_load_and_block_no_turn(tmp_path):
-    before = run(released(RELEASE_0_10), "refusals", "refuse", tmp_path, *programs(12))
-    after = run(TODAY, "refusals", "reopen", tmp_path, *programs(12))
+    before, after = run_on_archive("banks-0.10.0", tmp_path, "refusals", "reopen")
     assert after == {case: ["None", saved] for case, (_, saved) in before.items()}
     for place in ("field", "entry"):
         assert any(place in case and "cents=-1" in saved for case, (_, saved) in before.items())

@@ -1,8 +1,9 @@
 """Looks up, adds and removes the rows of generated entities, and compares them with a model.
 
-Each step runs with one release, on a later day, and leaves a database and the model in the folder:
+Each step runs with one release, on a later day. For each program `SEED.py` in the folder, it leaves
+the database `URL_SEED`, and the model in the folder:
 
-    python -m tests.parti.entities.spellings.usage STEP FIRST_SEED END_SEED FOLDER...
+    python -m tests.parti.entities.spellings.usage STEP FOLDER URL
 """
 
 from __future__ import annotations
@@ -19,7 +20,6 @@ from pathlib import Path
 import parti
 from parti.entities.testing import Sandbox
 from tests.parti.entities.spellings.programs import imported
-from tests.parti.entities.spellings.registries import HEAD, source
 
 WAYS = ("JSON", "Python", "Python with the values of JSON")
 UNTYPED = ", untyped"
@@ -125,14 +125,13 @@ async def repeat(box, module, entity, model):
 STEPS = {"fill": fill, "extend": extend, "verify": verify, "repeat": repeat}
 
 
-async def run(step, seed, folder, models, counts):
+async def run(step, source, store, models, counts):
     """Run a step for one program, which has an entity for each way in which it was filled."""
     done = {} if step == "fill" else {**models}
     # Today's code has to serve what the earlier releases could serve.
     tolerated = () if step == "verify" else (NameError, parti.HandlerFailed, AssertionError)
-    with imported(source(seed)) as module, contextlib.suppress(*tolerated):
+    with imported(source) as module, contextlib.suppress(*tolerated):
         module.TODAY = [*STEPS].index(step)
-        store = f"sqlite:///{folder}/{seed}.db"
         async with Sandbox(module.Registry, store=store, partitions=1) as box:
             for entity, model in models.items():
                 with contextlib.suppress(*tolerated):
@@ -141,21 +140,23 @@ async def run(step, seed, folder, models, counts):
     return done
 
 
-def main(step, first, end, *folders):
+def model_file(program, url):
+    return program.with_suffix(f".{url.partition(':')[0]}.json")
+
+
+def main(step, folder, url):
     logging.disable(logging.ERROR)
     warnings.filterwarnings("ignore", "Pydantic serializer warnings")
-    counts = [Counter() for _ in folders]
-    for seed in range(int(first), int(end)):
-        for folder, count in zip(folders, counts, strict=True):
-            file = Path(folder, f"{seed}.json")
-            ways = WAYS if step == "fill" else (*WAYS, "JSON" + UNTYPED)
-            models = json.loads(file.read_text()) if file.exists() else dict.fromkeys(ways)
-            try:
-                file.write_text(json.dumps(asyncio.run(run(step, seed, folder, models, count))))
-            except Exception as error:
-                replay = f"replay with PARTI_SEED={seed}"
-                error.add_note(f"in {folder}; {replay}\n{source(seed).removeprefix(HEAD)}")
-                raise
+    counts = Counter()
+    for program in sorted(Path(folder).glob("*.py")):
+        file, source, store = model_file(program, url), program.read_text(), f"{url}_{program.stem}"
+        ways = WAYS if step == "fill" else (*WAYS, "JSON" + UNTYPED)
+        models = json.loads(file.read_text()) if file.exists() else dict.fromkeys(ways)
+        try:
+            file.write_text(json.dumps(asyncio.run(run(step, source, store, models, counts))))
+        except Exception as error:
+            error.add_note(f"in {program}:\n{source}")
+            raise
     sys.stdout.write(json.dumps(counts))
 
 

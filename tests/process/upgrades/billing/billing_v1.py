@@ -1,4 +1,4 @@
-"""Version 1 of a billing application. It also runs on release 0.5."""
+"""Version 1 of a billing application."""
 
 from datetime import datetime
 from decimal import Decimal

@@ -2,11 +2,14 @@
 
     python main.py work STORE_URL
     python main.py call ADDRESS KEY=POSITION...
+    python main.py sandbox STORE_URL DAY FIRST END
 
 The caller books for each key until its input ends, and prints the key of each answered call.
+The sandbox books these positions on that day of January 2030. Version 3 then prints the account.
 """
 
 import asyncio
+import json
 import sys
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -15,6 +18,7 @@ from zoneinfo import ZoneInfo
 import billing
 
 import parti
+from parti.entities.testing import Sandbox
 
 
 def item(position):
@@ -43,7 +47,20 @@ async def call(address, *starts):
             load.create_task(book(client, key, int(position), stopping))
 
 
-if sys.argv[1] == "work":
+async def book_in_sandbox(store, day, first, end):
+    now = datetime(2030, 1, int(day), tzinfo=UTC)
+    async with Sandbox(billing.Account, store=store, now=now) as box:
+        await box.advance()
+        account = box.entity(billing.Account, "a")
+        for position in range(int(first), int(end)):
+            assert await account.book(item(position), remind=position % 5 < 2) == position
+        if billing.Account.version == 3:
+            sys.stdout.write(json.dumps(await account.read()))
+
+
+if sys.argv[1] == "sandbox":
+    asyncio.run(book_in_sandbox(*sys.argv[2:]))
+elif sys.argv[1] == "work":
     parti.EntityWorker(billing.Account, store=sys.argv[2]).run_forever()
 else:
     asyncio.run(call(*sys.argv[2:]))

@@ -1,5 +1,4 @@
-// Three releases of one application, each for the SDK of its time: see ../test_releases.py. A build
-// has this file, one that defines Item, and from 0.4 on journal.go.
+// An application for the SDK of today and of the last release: see ../test_releases.py.
 package main
 
 import (
@@ -15,12 +14,20 @@ type (
 		N     int `json:"n"`
 		Phase any `json:"phase"`
 	}
+	Item struct {
+		parti.Extra
+		Base
+		Home struct {
+			parti.Extra
+			City string `json:"city"`
+			Zip  string `json:"zip"`
+		} `json:"home"`
+		Note string `json:"note"`
+	}
 	Desk struct {
 		Items []Item `json:"items"`
 	}
 )
-
-var kinds []parti.AnyKind
 
 func main() {
 	desk := parti.NewKind[Desk]("Desk")
@@ -39,5 +46,11 @@ func main() {
 		return none{}, nil
 	})
 	parti.NewShared(desk, "read", func(s *parti.Shared[Desk], _ none) ([]Item, error) { return s.State.Items, nil })
-	log.Fatal(parti.Serve(append(kinds, desk)...))
+	journal := parti.NewKind[struct{}]("Journal")
+	items := parti.NewLog[Item](journal, "items")
+	parti.NewTurn(journal, "add", func(t *parti.Turn[struct{}], item Item) ([]Item, error) {
+		items.Append(t, item)
+		return items.Read(t, 0, -1)
+	})
+	log.Fatal(parti.Serve(journal, desk))
 }

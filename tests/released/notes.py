@@ -1,6 +1,6 @@
 """Runs one turn under the interpreter of any release, and prints the fields that it finds.
 
-python either_version.py STORE_URL CALL_ID NOTE
+python notes.py STORE_URL CALL_ID NOTE
 """
 
 import asyncio

@@ -1,7 +1,8 @@
 """Runs one step of an application under the interpreter of any release, and prints what it reads.
 
-python releases_in_turns.py STORE_URL old|new STEP
+python unions.py STORE_URL old|new STEP
 """
+# ruff: noqa: RUF012 - each entity gets its own copy of a default
 
 import asyncio
 import sys

@@ -1,16 +1,18 @@
-"""An application with generic annotations, which runs unchanged with release 0.8 and today."""
+"""Entities with generic annotations: `python -m tests.released.generics URL` stores them."""
 # ruff: noqa: RUF012 - each entity gets its own copy of a default
 
+import asyncio
 import sys
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Generic, TypeVar
+from zoneinfo import ZoneInfo
 
 import pydantic
 from typing_extensions import TypeAliasType
 
 import parti
-from parti_common.version import VERSION
+from parti.entities.testing import Sandbox
 
 T, U = TypeVar("T"), TypeVar("U")
 
@@ -41,9 +43,6 @@ class Table(parti.Entity, Generic[U]):
         self.pages.append(page)
         return row
 
-    async def release(self) -> str:
-        return VERSION
-
     @parti.shared
     async def read(self) -> tuple[list[U], ById[U], Pages[U], list[U]]:
         return self.rows, self.by_id, self.pages, await self.history.read(0)
@@ -53,7 +52,16 @@ class Shop(Table[Order]):
     pass
 
 
-if __name__ == "__main__":
-    from tests.process.upgrades import generic_app  # callers know the classes under this name
+ORDERS = [Order(n, datetime(2027, 3, 1, tzinfo=ZoneInfo("Europe/Berlin"))) for n in range(3)]
 
-    parti.EntityWorker(generic_app.Shop, store=sys.argv[1]).run_forever()
+
+async def write(url: str) -> None:
+    async with Sandbox(Shop, store=url) as box:
+        for order in ORDERS[:-1]:
+            await box.entity(Shop, "a").put(order, Page[Order](items=[order]))
+
+
+if __name__ == "__main__":
+    from tests.released import generics  # readers know the classes under this name
+
+    asyncio.run(generics.write(sys.argv[1]))

@@ -1,8 +1,0 @@
-package main
-
-type Item struct {
-	Base
-	Home struct {
-		City string `json:"city"`
-	} `json:"home"`
-}
