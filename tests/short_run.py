@@ -134,7 +134,6 @@ GROUPS: Final = {
             "process/features/test_tls.py::test_a_released_cluster_enables",
             "process/limits/test_small_volume.py",
             "process/upgrades/test_cart.py",
-            "process/upgrades/test_logs.py",
             "process/upgrades/test_shops.py",
         )
     ),

@@ -16,7 +16,7 @@ from pathlib import Path
 import uvloop
 
 from tests.process.limits.throttled import Limits, throttled_cluster
-from tests.released.programs import RELEASES, TODAY, released
+from tests.released.programs import RUNNABLE, TODAY, released
 
 PHASES = "idle,first_calls,burst,two_restarts,killed_leader"
 HEAD = "| Phase | Served | Failed | Back | Elections | Lost leases | CPU: most, median |"
@@ -31,7 +31,7 @@ def row(phase):
 
 
 async def measure(arguments, folder):
-    programs = released(RELEASES[arguments.release]) if arguments.release else TODAY
+    programs = released(RUNNABLE[arguments.release]) if arguments.release else TODAY
     limits = Limits(arguments.limit, arguments.voters, arguments.shared)
     async with throttled_cluster(folder, arguments.members, programs) as cluster:
         cluster.limit(Limits() if arguments.quick_start else limits)
@@ -51,7 +51,7 @@ def main():
     add("--shared", type=int, default=0, help="millicores of all sidecars together")
     add("--quick-start", action="store_true", help="set the limits only after the cold start")
     add("--phases", default=PHASES, help="a number is that many calls a second at each member")
-    add("--release", choices=RELEASES, help="instead of this tree")
+    add("--release", choices=RUNNABLE, help="instead of this tree")
     add("--folder", type=Path, help="keep the logs in this new folder")
     arguments = parser.parse_args()
     logging.disable()

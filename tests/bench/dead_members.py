@@ -24,7 +24,7 @@ from tests.process.networks.clusters import VOTERS, Cluster
 from tests.process.networks.namespaces import UNSHARE, Network
 from tests.process.networks.scenarios import DEFAULT_LEASE_MS
 from tests.programs import program
-from tests.released.programs import RELEASES, released
+from tests.released.programs import RUNNABLE, released
 from tests.support.waiting import eventually
 
 MODULE = "tests.bench.dead_members"
@@ -63,7 +63,7 @@ async def measure(arguments, folder):
     network.build(folder)
     cluster = Sidecars(network, folder, AsyncExitStack(), tls=True)
     if arguments.release:
-        cluster.programs = dict.fromkeys(hosts, released(RELEASES[arguments.release]))
+        cluster.programs = dict.fromkeys(hosts, released(RUNNABLE[arguments.release]))
     await cluster.start(DEFAULT_LEASE_MS, lambda _: [f"--{arguments.side}"])
     await asyncio.sleep(SETTLE_S)
     await cluster.until_spread()
@@ -84,7 +84,7 @@ def main():
     parser = argparse.ArgumentParser(prog=f"python -m {MODULE}", description=__doc__)
     parser.add_argument("--dead", type=int, default=30)
     parser.add_argument("--seconds", type=float, default=20)
-    parser.add_argument("--release", choices=RELEASES, help="0.9.0 or later, instead of this tree")
+    parser.add_argument("--release", choices=RUNNABLE, help="instead of this tree")
     parser.add_argument("--side", help=argparse.SUPPRESS)  # these two are set inside the namespaces
     parser.add_argument("--folder", type=Path, help=argparse.SUPPRESS)
     arguments, used_s = parser.parse_args(), []
@@ -92,7 +92,7 @@ def main():
         print(asyncio.run(measure(arguments, arguments.folder)))
         return
     if arguments.release:
-        released(RELEASES[arguments.release])  # builds it while the package index can be reached
+        released(RUNNABLE[arguments.release])  # builds it while the package index can be reached
     for side in ("detours", "no-detours"):
         with tempfile.TemporaryDirectory() as folder:
             inside = [*sys.argv[1:], f"--side={side}", f"--folder={folder}"]

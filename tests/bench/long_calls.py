@@ -23,7 +23,7 @@ from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.settings import sidecar_flags
 from parti_proto import admin_pb2
 from tests.process.ports import claimed_base_port
-from tests.released.programs import RELEASES, TODAY, Programs, released
+from tests.released.programs import RUNNABLE, TODAY, Programs, released
 from tests.support.clusters import wait_settled
 from tests.support.waiting import eventually
 
@@ -154,10 +154,10 @@ def measure(programs: Programs, folder: Path, handover_ms: int = HANDOVER_MS) ->
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("version", nargs="?", choices=RELEASES, help="default: today's code")
+    parser.add_argument("version", nargs="?", choices=RUNNABLE, help="default: today's code")
     parser.add_argument("--handover-ms", type=int, default=HANDOVER_MS)
     given = parser.parse_args()
-    programs = released(RELEASES[given.version]) if given.version else TODAY
+    programs = released(RUNNABLE[given.version]) if given.version else TODAY
     with tempfile.TemporaryDirectory() as folder:
         steps = measure(programs, Path(folder), given.handover_ms)
     sys.stdout.writelines(f"{step}\n" for step in steps)

@@ -19,7 +19,7 @@ import parti
 from tests.process.waiting.clusters import TIMEOUT_S, python_cluster
 from tests.process.waiting.graphs import ALL_PARTITIONS, KEYS, KEYS_PER_PARTITION, Gather, chain
 from tests.process.waiting.nodes import gathered
-from tests.released.programs import LAST_VERSION, RELEASES, TODAY, released
+from tests.released.programs import LAST_VERSION, RUNNABLE, TODAY, released
 
 CALLS, PAUSE_MS = 1_000, 100
 # The number of called keys in each partition, and their partition. The caller is in the first.
@@ -56,12 +56,12 @@ async def compare(addresses: list[str], rounds: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--release", choices=RELEASES, default=LAST_VERSION)
+    parser.add_argument("--release", choices=RUNNABLE, default=LAST_VERSION)
     parser.add_argument("--rounds", type=int, default=11)
     given = parser.parse_args()
     with ExitStack() as stack:
         addresses = []
-        for programs in (released(RELEASES[given.release]), TODAY):
+        for programs in (released(RUNNABLE[given.release]), TODAY):
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
             addresses.append(stack.enter_context(python_cluster(folder, 1, programs, programs)))
         asyncio.run(compare(addresses, given.rounds))

@@ -94,7 +94,6 @@ class RealServer:
     """A server that saves each request's body as a file's name, after the end of its stream."""
 
     file: str
-    needs_connection: bool  # the work is lost if the client closes the connection
     arguments: tuple[str, ...] = ()
     libraries: str = ""  # a name in `tests/programs.py`
 
@@ -106,13 +105,11 @@ class RealServer:
 
 
 REAL_SERVERS = {
-    "Sanic": RealServer("sanic_server.py", needs_connection=True, libraries="sanic"),
-    "aiohttp": RealServer("aiohttp_server.py", needs_connection=True),
-    "aiohttp that cancels": RealServer(
-        "aiohttp_server.py", needs_connection=True, arguments=("cancels",)
-    ),
-    "uvicorn": RealServer("uvicorn_server.py", needs_connection=False),
-    "Node": RealServer("node_server.mjs", needs_connection=False),
+    "Sanic": RealServer("sanic_server.py", libraries="sanic"),
+    "aiohttp": RealServer("aiohttp_server.py"),
+    "aiohttp that cancels": RealServer("aiohttp_server.py", arguments=("cancels",)),
+    "uvicorn": RealServer("uvicorn_server.py"),
+    "Node": RealServer("node_server.mjs"),
 }
 
 

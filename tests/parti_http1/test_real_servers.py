@@ -11,7 +11,6 @@ import pytest
 from tests.parti_http1.endings import REAL_SERVERS
 from tests.process.gateway.harness import PATIENT, gateway_cluster
 from tests.process.http_workers.servers import serving
-from tests.released.programs import RELEASES, TODAY, released
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
@@ -31,14 +30,14 @@ def converse(address, target, client):
     return names
 
 
-async def unsaved(folder, server, way, programs, within_s=30):
+async def unsaved(folder, server, way):
     """Return the conversations that got their stream, but that the server has not saved."""
     (saved := folder / "saved").mkdir()
     command = REAL_SERVERS[server].command(saved)
     if way == "gateway":
-        cluster = gateway_cluster(folder, 1, *PATIENT, command=command, programs=programs)
+        cluster = gateway_cluster(folder, 1, *PATIENT, command=command)
     else:
-        cluster = serving(folder, 1, command, programs=programs)
+        cluster = serving(folder, 1, command)
     async with cluster as harness:
         addresses = harness.cluster.addresses("m1")
         address = addresses.gateway if way == "gateway" else addresses.http
@@ -53,23 +52,11 @@ async def unsaved(folder, server, way, programs, within_s=30):
             return names - {path.name for path in saved.iterdir()}
 
         with suppress(TimeoutError):
-            await asyncio.wait_for(until(lambda: not missing()), within_s)
+            await asyncio.wait_for(until(lambda: not missing()), 30)
         return missing()
 
 
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("server", REAL_SERVERS)
-@pytest.mark.parametrize("version", ["today", pytest.param("0.12.0", marks=pytest.mark.long)])
-async def test_work_after_the_last_chunk_is_finished(tmp_path, version, server, way):
-    programs = TODAY if version == "today" else released(RELEASES[version])
-    assert not await unsaved(tmp_path, server, way, programs)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("way", WAYS)
-@pytest.mark.parametrize("server", REAL_SERVERS)
-async def test_the_loss_is_noticed_with_a_release_that_closes_after_each_stream(
-    tmp_path, server, way
-):
-    lost = await unsaved(tmp_path, server, way, released(RELEASES["0.13.0"]), within_s=5)
-    assert bool(lost) == REAL_SERVERS[server].needs_connection, lost
+async def test_work_after_the_last_chunk_is_finished(tmp_path, server, way):
+    assert not await unsaved(tmp_path, server, way)

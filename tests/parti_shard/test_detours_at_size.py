@@ -1,4 +1,4 @@
-"""The planners of a large cluster together, in virtual time, and beside those of release 0.9.
+"""The planners of a large cluster together, in virtual time, and beside those of the last release.
 
 Every member has a link to every other. `pytest -s` prints the figures.
 """
@@ -16,7 +16,7 @@ from parti_shard import detours
 from parti_shard.detours import DIRECT
 from parti_shard.ids import NO_MEMBER
 from parti_shard.state_machine.commands import MemberRecord
-from tests.released.programs import RELEASE_0_9, released_text
+from tests.released.programs import LAST_RELEASE, released_text
 
 pytestmark = pytest.mark.slow
 
@@ -28,10 +28,10 @@ OPENED_MAX, RELAYED_MAX = 16, 40  # by one member in one second
 
 
 @pytest.fixture
-def release_0_9(monkeypatch):
-    module = ModuleType("detours_0_9")
+def last_release(monkeypatch):
+    module = ModuleType("released_detours")
     monkeypatch.setitem(sys.modules, module.__name__, module)
-    exec(released_text(RELEASE_0_9, "sidecar/parti_shard/detours.py"), vars(module))
+    exec(released_text(LAST_RELEASE, "sidecar/parti_shard/detours.py"), vars(module))
     return module
 
 
@@ -110,12 +110,6 @@ def test_dead_members_cause_few_tunnels_at_each_member(zones, how):
     assert 0 < relayed <= RELAYED_MAX
 
 
-def test_the_model_shows_the_overload_of_release_0_9(release_0_9):
-    opened, relayed = after_66_of_200_have_died(release_0_9, THREE_ZONES, "SILENT")
-    assert opened > 5 * OPENED_MAX
-    assert relayed > 100 * RELAYED_MAX
-
-
 @pytest.mark.parametrize(
     ("size", "third", "labelled", "how"),
     [
@@ -126,8 +120,8 @@ def test_the_model_shows_the_overload_of_release_0_9(release_0_9):
         (10, 1, False, "SILENT"),
     ],
 )
-def test_a_cut_between_zones_heals_within_a_second_of_release_0_9(
-    release_0_9, size, third, labelled, how
+def test_a_cut_between_zones_heals_within_a_second_of_the_last_release(
+    last_release, size, third, labelled, how
 ):
     zones = "ab" * size + "c" * third
     labels = zones if labelled else [""] * len(zones)
@@ -135,17 +129,17 @@ def test_a_cut_between_zones_heals_within_a_second_of_release_0_9(
     def is_cut(me, target):
         return zones[me - 1] + zones[target - 1] in ("ab", "ba")
 
-    old, new = (Cluster(each, labels, len(zones), is_cut, how) for each in (release_0_9, detours))
+    old, new = (Cluster(each, labels, len(zones), is_cut, how) for each in (last_release, detours))
     old_ms, new_ms = old.healed_after_ms(), new.healed_after_ms()
-    sys.stdout.write(f"zones of {size}: healed after {new_ms} ms, with 0.9 after {old_ms} ms\n")
+    sys.stdout.write(f"zones of {size}: healed after {new_ms} ms, released: {old_ms} ms\n")
     assert new_ms <= old_ms + S
     assert third == 1 or new.opened.total() <= 1.05 * old.opened.total()
 
 
-def test_the_leader_finds_a_zone_whose_sessions_have_ended(release_0_9):
+def test_the_leader_finds_a_zone_whose_sessions_have_ended(last_release):
     """Only the leader's direction is cut, so it gets no sign of life."""
     far, took_ms = range(1, 61), []
-    for module in (release_0_9, detours):
+    for module in (last_release, detours):
         cluster = Cluster(module, "a" * 60 + "bc" * 60, 61, lambda a, b: a == 61 and b in far)
         cluster.end_sessions(far)
         took_ms.append(cluster.healed_after_ms())

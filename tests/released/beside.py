@@ -1,6 +1,6 @@
-"""Runs a command with a released version and then with today's code, and compares the results.
+"""Runs a command with the last release and then with today's code, and compares the results.
 
-    python -m tests.released.beside [--release 0.13.0] COMMAND...
+    python -m tests.released.beside COMMAND...
 
 In each run, `python`, `parti` and the other programs on the PATH are those of one version. The
 command must exit with 0 if its work was served.
@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.released.programs import RELEASES, TODAY, Programs, released
+from tests.released.programs import LAST_VERSION, TODAY, Programs, released
 
 
 def run(command: Sequence[str], programs: Programs, other: Programs) -> int:
@@ -38,19 +38,18 @@ def main(arguments: Sequence[str]) -> int:
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--release", choices=RELEASES, default=list(RELEASES)[-1])
     parser.add_argument("program")
     parser.add_argument("arguments", nargs=argparse.REMAINDER)
     given = parser.parse_args(arguments)
     command = [given.program, *given.arguments]
     try:
-        old = released(RELEASES[given.release])
+        old = released()
         before, today = run(command, old, TODAY), run(command, TODAY, old)
     except (OSError, pytest.skip.Exception, pytest.fail.Exception) as error:
         parser.error(str(error))
     code = 0 if not today else 2 if before else 1
     verdict = ("passed", "REGRESSION", "failed with both")[code]
-    _say(f"== {verdict}: exit code {before} with {given.release}, and {today} with today's code")
+    _say(f"== {verdict}: exit code {before} with {LAST_VERSION}, and {today} with today's code")
     return code
 
 

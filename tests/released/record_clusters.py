@@ -18,17 +18,14 @@ from typing import Final
 from unittest.mock import patch
 
 from parti_raft.confchange import ConfChange, encode_conf_change
+from parti_raft.replica.entry_batch import pack_commands
 from parti_raft.types import ConfState, Entry, EntryType, HardState, LogIndex, Snapshot, Term
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_sidecar.storage.base import Identity, WriteBatch
 from parti_sidecar.storage.sqlite import SqliteStorage
-from tests.released.finding import found
 from tests.sim import run
 from tests.sim.raft_checks import Canon
 from tests.support.memory_storage import MemoryStorage
-
-pack_commands = found("parti_raft", "pack_commands")
-_CLASS_NAME: Final = "Simulation" if hasattr(run, "Simulation") else "World"  # up to 0.2
 
 CLUSTERS: Final = 60
 ENTRIES_MAX: Final = 400  # longer logs hold more of the same
@@ -70,7 +67,7 @@ class Recorder:
             self.snapshots.append(Snapshot(index, TERM, self._conf, state))
 
 
-class RecordedSimulation(getattr(run, _CLASS_NAME)):
+class RecordedSimulation(run.Simulation):
     """A simulated cluster; `recorder` is that of the last one."""
 
     recorder: Recorder
@@ -100,7 +97,7 @@ def store(folder: Path, snapshot: Snapshot, entries: Sequence[Entry], cluster: s
 def record(folder: Path, clusters: int = CLUSTERS) -> None:
     """Simulate clusters, and store each in a folder of its own."""
     for seed in range(clusters):
-        with patch.object(run, _CLASS_NAME, RecordedSimulation):
+        with patch.object(run, "Simulation", RecordedSimulation):
             result = run.run_seed(seed)
         assert not result.error, f"seed {seed}: {result.error}"
         recorder = RecordedSimulation.recorder

@@ -1,7 +1,7 @@
-"""Runs a released sidecar, kills it, and archives its data directory.
+"""Runs the last release's sidecar, kills it, and archives its data directory.
 
-`python -m tests.released.record_directory VERSION` writes `stored/member-VERSION.tar.xz`, with the
-directory, the output of the release's own commands and, since 0.3, a backup file.
+`python -m tests.released.record_directory` writes `stored/member-VERSION.tar.xz`, with the
+directory, the output of the release's own commands and a backup file.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import json
 import subprocess
-import sys
 import tarfile
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -19,7 +18,7 @@ from parti_cli.dev.cluster import Part
 from parti_cli.dev.launching import import_path_environment
 from tests.process.harness import Harness, running_cluster
 from tests.released.archives import STORED
-from tests.released.programs import RELEASES, Programs, released
+from tests.released.programs import LAST_VERSION, Programs, released
 
 PARTITIONS: Final = 8
 # A snapshot, a log behind it, and a store whose size is not the default.
@@ -31,12 +30,10 @@ DONE: Final = (
     ("policy", "set", "strategy=round-robin", "moves_in_flight_max=5"),
     ("member", "set", "m1", "--zone", "attic"),
     ("move", "3", "m1"),
-)
-DONE_SINCE_0_2: Final = (
     ("items", "add", "tenants", "acme", "--weight", "5", "--data", '{"plan": "gold"}'),
     ("items", "add", "tenants", "Zoë & Co"),
 )
-ASKED_SINCE_0_2: Final = {"items": ("items", "list", "tenants")}
+ITEMS: Final = ("items", "list", "tenants")
 BACKUP: Final = "cluster.backup"
 FED: Final = 5  # records that were handled in each partition
 ASKED: Final = {
@@ -70,18 +67,15 @@ async def record(programs: Programs, archive: Path) -> None:
             place, 1, programs=programs, sdk=programs, partitions=PARTITIONS, arguments=SETTINGS
         ) as harness:
             said = await asyncio.to_thread(use, harness, programs)
-            has_backups = not programs.version.startswith(("0.1.", "0.2."))
-            if has_backups:
-                admin = {"PARTI_ADMIN": harness.cluster.addresses("m1").admin}
-                say(programs, admin, "backup", "save", str(place / BACKUP))
+            admin = {"PARTI_ADMIN": harness.cluster.addresses("m1").admin}
+            say(programs, admin, "backup", "save", str(place / BACKUP))
             await harness.kill("m1", part=Part.SIDECAR)
             data = harness.cluster.files.data_directory("m1")
             (place / "said.json").write_text(json.dumps(said, indent=1))
             with tarfile.open(archive, "w:xz", preset=9) as packed:
                 packed.add(data, "data")
                 packed.add(place / "said.json", "said.json")
-                if has_backups:
-                    packed.add(place / BACKUP, BACKUP)
+                packed.add(place / BACKUP, BACKUP)
 
 
 def use(harness: Harness, programs: Programs) -> dict[str, str]:
@@ -90,18 +84,11 @@ def use(harness: Harness, programs: Programs) -> dict[str, str]:
     addresses = {"PARTI_ADDRESS": places.app, "PARTI_ADMIN": places.admin}
     for words in DONE:
         say(programs, addresses, *words)
-    asked = ASKED
-    if programs.version.startswith("0.2."):  # later releases start at their own level
-        say(programs, addresses, "level", "raise")
-    if programs.version != "0.1.0":
-        asked = ASKED | ASKED_SINCE_0_2
-        for words in DONE_SINCE_0_2:
-            say(programs, addresses, *words)
-        harness.cluster.kill("m1", Part.WORKER)
-        feed(programs, addresses, FED)
+    harness.cluster.kill("m1", Part.WORKER)
+    feed(programs, addresses, FED)
+    asked = ASKED | {"items": ITEMS}
     return {name: say(programs, addresses, *words, "-o", "json") for name, words in asked.items()}
 
 
 if __name__ == "__main__":
-    version = sys.argv[1]
-    asyncio.run(record(released(RELEASES[version]), STORED / f"member-{version}.tar.xz"))
+    asyncio.run(record(released(), STORED / f"member-{LAST_VERSION}.tar.xz"))

@@ -9,23 +9,22 @@ import pytest
 
 import parti
 from parti_cli.dev.launching import import_path_environment
-from tests.released.programs import BASELINE, RELEASES, REQUIRED, TODAY, missing_history, released
+from tests.released.programs import LAST_VERSION, REQUIRED, TODAY, missing_history, released
 
 
 @pytest.mark.external
-@pytest.mark.parametrize("version", RELEASES)
-def test_a_released_program_runs_its_own_modules(version: str) -> None:
-    old = released(RELEASES[version])
+def test_a_released_program_runs_its_own_modules() -> None:
+    old = released()
     environment = import_path_environment()  # as local clusters give it to their sidecars
     command = [*old.sidecar, "--version"]
     said = subprocess.run(command, env=environment, capture_output=True, text=True, check=True)
-    assert old.version.removesuffix(".dev0") == version
+    assert old.version.removesuffix(".dev0") == LAST_VERSION
     assert old.version in said.stdout
 
 
 @pytest.mark.external
 def test_an_application_imports_the_sdk_that_it_is_given() -> None:
-    old = released(BASELINE)
+    old = released()
     today = Path(parti.__file__).parents[1]  # the checkout, or its compiled copy
     for programs, home in ((old, Path(old.python).parents[1]), (TODAY, today)):
         command = programs.with_sdk("inspect", "parti", "--details")

@@ -22,7 +22,7 @@ from tests.bench.entities import (
     takeover,
     viewers,
 )
-from tests.released.programs import RELEASES
+from tests.released.programs import RUNNABLE
 from tests.support.postgres import running_postgres, running_replicated
 
 PARTS = ("speed", "memory", "reminders", "logs", "primary", "faults", "host-cost", "host-faults")
@@ -36,7 +36,7 @@ PARTS += ("tables", "table-cost", "viewers", "steady", "backlog", "takeover", "c
 @click.option("--failover", is_flag=True, help="faults, host-faults: fail over to a standby.")
 @click.option(
     "--against",
-    type=click.Choice(list(RELEASES)[1:]),
+    type=click.Choice(list(RUNNABLE)),
     help="speed, steady, backlog, cpu: compare with this release.",
 )
 @click.option("--entries", default=1_000_000, help="logs: the length of the long log.")

@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 
 from parti_cli.dev.cluster import DevCluster
 from tests.process.ports import claimed_base_port
-from tests.released.programs import RELEASES, TODAY, Programs, released
+from tests.released.programs import RUNNABLE, TODAY, Programs, released
 from tests.support.clusters import wait_settled
 
 T = TypeVar("T")
@@ -53,7 +53,7 @@ def cluster_on(
 
 def sides(release: str | None) -> dict[str, Programs]:
     """Return today's programs, and those of a release to compare them with."""
-    return {"today": TODAY} | ({release: released(RELEASES[release])} if release else {})
+    return {"today": TODAY} | ({release: released(RUNNABLE[release])} if release else {})
 
 
 async def each(count: int, call: Callable[[int], Awaitable[T]], in_flight: int = 512) -> list[T]:

@@ -18,7 +18,7 @@ from parti_cli.dev.cluster import DevCluster
 from tests.bench.entities.cluster import WAIT_S, cluster_on, each
 from tests.bench.entities.workers import Counter
 from tests.bench.usage import cpu_s
-from tests.released.programs import RELEASES, TODAY, released
+from tests.released.programs import RUNNABLE, TODAY, released
 from tests.support.postgres import Postgres
 
 IN_FLIGHT: Final = (1, 64, 512)
@@ -60,7 +60,7 @@ async def _measure(
 ) -> tuple[Figures, Figures]:
     """Return the calls per second, and the CPU seconds of each call."""
     application, programs = (
-        ("entities", released(RELEASES[release])) if release else ("by-hand", TODAY)
+        ("entities", released(RUNNABLE[release])) if release else ("by-hand", TODAY)
     )
     with (
         cluster_on(urls[0], "entities", members) as one,

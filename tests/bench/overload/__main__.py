@@ -12,7 +12,7 @@ import uvloop
 from tests.bench.overload import plot
 from tests.bench.overload.service import all_kinds
 from tests.bench.overload.situations import SITUATIONS, run
-from tests.released.programs import RELEASES, TODAY, released
+from tests.released.programs import RUNNABLE, TODAY, released
 
 KINDS = all_kinds()
 
@@ -21,7 +21,7 @@ KINDS = all_kinds()
 @click.argument("names", nargs=-1, type=click.Choice(list(KINDS)))
 @click.option("--only", multiple=True, type=click.Choice(list(SITUATIONS)), help="A situation.")
 @click.option("--jobs", default=6, help="How many clusters run side by side.")
-@click.option("--release", type=click.Choice(list(RELEASES)), help="Run its sidecars and workers.")
+@click.option("--release", type=click.Choice(list(RUNNABLE)), help="Run its sidecars and workers.")
 @click.option("--brief", is_flag=True, help="Run the short forms that the tests use.")
 @click.option(
     "--draw", is_flag=True, help="Only measure and draw the plot of docs/run/overload.md."
@@ -29,11 +29,11 @@ KINDS = all_kinds()
 def main(names, *, only, jobs, release, brief, draw) -> None:
     """Run each kind of worker through its situations; exit with 1 if one misses its target."""
     if draw:
-        curves = uvloop.run(plot.measure(KINDS["python"]))
-        (plot.IMAGES / "overload.svg").write_text(plot.drawn(*curves))
-        print(*curves, sep="\n")
+        points = uvloop.run(plot.measure(KINDS["python"]))
+        (plot.IMAGES / "overload.svg").write_text(plot.drawn(points))
+        print(points)
         return
-    programs, missed = released(RELEASES[release]) if release else TODAY, 0
+    programs, missed = released(RUNNABLE[release]) if release else TODAY, 0
     with ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn")) as pool:
         runs = [
             pool.submit(run, name, situation, programs, brief=brief)

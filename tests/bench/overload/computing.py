@@ -26,7 +26,7 @@ from tests.feeds.servers import running
 from tests.feeds.sources import source_of
 from tests.overload.computing import KEYS, LOADS, SHARE_MIN, WORK_MS, answered_share, offered
 from tests.overload.judge import ANSWERED, REFUSED, Call, summary
-from tests.released.programs import RELEASES, TODAY, released
+from tests.released.programs import RUNNABLE, TODAY, released
 from tests.support.postgres import running_postgres
 from tests.support.sdks import go_worker_app, typescript_app
 
@@ -184,11 +184,11 @@ def is_met(load: float, share: float) -> bool:
 @click.option("--load", "loads", multiple=True, default=LOADS, help="A multiple of the capacity.")
 @click.option("--uncured", is_flag=True, help="Ignore the manual's advice.")
 @click.option(
-    "--release", type=click.Choice(list(RELEASES)), help="Run its sidecar and Python SDK, uncured."
+    "--release", type=click.Choice(list(RUNNABLE)), help="Run its sidecar and Python SDK, uncured."
 )
 def main(names, *, work_ms, loads, uncured, release) -> None:
     """Offer each kind half, 1.3 and three times its capacity; exit with 1 if one misses."""
-    programs = released(RELEASES[release]) if release else TODAY
+    programs = released(RUNNABLE[release]) if release else TODAY
     options = work_ms, loads, "uncured" if uncured or release else "cured", programs
     cases = [case for name in names or KINDS for case in uvloop.run(run_kind(name, *options))]
     missed = sum(not is_met(*case) for case in cases)

@@ -1,13 +1,11 @@
-"""Measures answers against offered load, for this version and 0.5, and draws them."""
+"""Measures answers against offered load, and draws them."""
 
 from __future__ import annotations
 
-import asyncio
 import re
 
 from tests.bench.overload.service import Kind
 from tests.bench.overload.situations import Trial, offered
-from tests.released.programs import RELEASE_0_5, released
 from tests.support.layout import ROOT
 
 IMAGES = ROOT / "docs" / "images"
@@ -18,21 +16,19 @@ OFFERED_MAX, ANSWERED_MAX = 400, 40  # the ends of the axes, in calls per second
 Points = list[tuple[float, float]]
 
 
-async def measure(kind: Kind) -> tuple[Points, Points]:
-    """Return the offered and the answered calls per second, of this version and of 0.5."""
-    curves: tuple[Points, Points] = [], []
-    async with Trial(kind).serving() as new, Trial(kind, released(RELEASE_0_5)).serving() as old:
+async def measure(kind: Kind) -> Points:
+    """Return the offered and the answered calls per second, for each load."""
+    points = []
+    async with Trial(kind).serving() as service:
         for load in LOADS:
-            both = [offered(kind, load, "constant", 0, UNTIL_S) for _ in curves]
-            await asyncio.gather(new.play(both[0]), old.play(both[1]))
-            for points, calls in zip(curves, both, strict=True):
-                sent = sum(call.sent_s >= FROM_S for call in calls)
-                timely = sum(call.timely and FROM_S <= call.ended_s < UNTIL_S for call in calls)
-                points.append((sent / (UNTIL_S - FROM_S), timely / (UNTIL_S - FROM_S)))
-    return curves
+            await service.play(calls := offered(kind, load, "constant", 0, UNTIL_S))
+            sent = sum(call.sent_s >= FROM_S for call in calls)
+            timely = sum(call.timely and FROM_S <= call.ended_s < UNTIL_S for call in calls)
+            points.append((sent / (UNTIL_S - FROM_S), timely / (UNTIL_S - FROM_S)))
+    return points
 
 
-def drawn(new: Points, old: Points) -> str:
+def drawn(points: Points) -> str:
     """Return the plot as SVG, in the style of the manual's other pictures."""
     model = (IMAGES / "lease.svg").read_text()
     parts = [
@@ -46,21 +42,20 @@ def drawn(new: Points, old: Points) -> str:
         '<text x="380" y="306">offered calls per second</text>',
         *(f'<text x="{_x(n)}" y="282">{n}</text>' for n in range(0, OFFERED_MAX + 1, 40)),
         *(f'<text x="40" y="{_y(n) + 5}">{n}</text>' for n in range(0, ANSWERED_MAX + 1, 10)),
-        *_curve(old, "red", "without shedding (parti 0.5)", -14),
-        *_curve(new, "blue", "with shedding", 26),
+        *_curve(points),
     ]
     size = 'viewBox="0 0 720 320" width="720" height="320"'
     head = re.sub(r'viewBox=.* height="\d+"', size, model.splitlines()[0])
     return "\n  ".join([head, *parts]) + "\n</svg>\n"
 
 
-def _curve(points: Points, color: str, label: str, label_dy: int) -> list[str]:
+def _curve(points: Points) -> list[str]:
     places = [(_x(sent), _y(answered)) for sent, answered in points]
     line = "L".join(f"{x} {y}" for x, y in places)
     return [
-        f'<path class="{color}" style="marker-end: none" d="M{line}"/>',
-        *(f'<circle cx="{x}" cy="{y}" r="4" style="fill: var(--{color})"/>' for x, y in places),
-        f'<text class="{color} bold" x="500" y="{places[-1][1] + label_dy}">{label}</text>',
+        f'<path class="blue" style="marker-end: none" d="M{line}"/>',
+        *(f'<circle cx="{x}" cy="{y}" r="4" style="fill: var(--blue)"/>' for x, y in places),
+        f'<text class="blue bold" x="500" y="{places[-1][1] + 26}">with shedding</text>',
     ]
 
 

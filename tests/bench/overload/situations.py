@@ -25,7 +25,7 @@ from parti_cli.dev.processes import is_running
 from tests.bench.overload.service import CRASH, PARTITIONS, WAIT_S, Kind, Service, all_kinds
 from tests.overload import judge
 from tests.overload.judge import ANSWERED, REFUSED, UNKNOWN, Call, arrivals_s, summary
-from tests.released.programs import RELEASE_0_5, TODAY, Programs, released
+from tests.released.programs import TODAY, Programs, released
 
 TIMEOUT: Final = 20  # in mean handler times
 BUSY_KEYS: Final = 2
@@ -127,8 +127,8 @@ async def _a_tenth_slow(trial: Trial, service: Service) -> None:
 
 
 async def keeping_up(trial: Trial) -> None:
-    """Offer 0.8 of the capacity to this version and to 0.5, at the same time."""
-    old = Trial(trial.kind, released(RELEASE_0_5))
+    """Offer 0.8 of the capacity to this version and to the last release, at the same time."""
+    old = Trial(trial.kind, released())
     async with trial.serving() as service, old.serving() as old_service:
         for times, timeouts, until_s in (("varying", 2, 10), ("rarely long", 4, 25)):
             calls = offered(trial.kind, 0.8, times, 0, until_s)
@@ -137,7 +137,7 @@ async def keeping_up(trial: Trial) -> None:
             both = calls, copy.deepcopy(calls)
             await asyncio.gather(service.play(both[0]), old_service.play(both[1]))
             now, before = (sum(not call.timely for call in each) for each in both)
-            figures = f"0.8x, {times}: {now} of {len(calls)} calls fail, in 0.5 {before}"
+            figures = f"0.8x, {times}: {now} of {len(calls)} calls fail, released: {before}"
             trial.report(figures, met=now <= before)
 
 

@@ -23,7 +23,7 @@ from tests.bench.soak.records import Records
 from tests.bench.soak.run import soak
 from tests.bench.soak.summary import summary
 from tests.bench.soak.verdict import problems
-from tests.released.programs import RELEASES, TODAY, released
+from tests.released.programs import RUNNABLE, TODAY, released
 
 
 def report(folder: Path) -> int:
@@ -39,7 +39,7 @@ def report(folder: Path) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=60)
-    parser.add_argument("--release", choices=RELEASES, help="run this version; 0.9.0 or later")
+    parser.add_argument("--release", choices=RUNNABLE, help="run this version")
     parser.add_argument("--out", type=Path, help="a new folder; default: one in bench-results")
     parser.add_argument("--judge", type=Path, metavar="OUT", help="only judge an earlier run")
     given = parser.parse_args()
@@ -48,7 +48,7 @@ def main() -> int:
     folder = (given.out or Path("bench-results", time.strftime("soak-%Y%m%d-%H%M%S"))).resolve()
     if folder.exists():
         parser.error(f"{folder} exists; name a new folder with --out")
-    programs = released(RELEASES[given.release]) if given.release else TODAY
+    programs = released(RUNNABLE[given.release]) if given.release else TODAY
     folder.mkdir(parents=True)
     print(f"parti {programs.version} for {given.minutes:g} minutes, in {folder}", flush=True)
     with suppress(KeyboardInterrupt, asyncio.CancelledError):  # the verdict reports the early end

@@ -20,7 +20,6 @@ from tests.parti.entities.databases import on_both, on_postgres
 from tests.parti.entities.kinds import Log
 from tests.parti.entities.table_helpers import PAST, Account, command, save, triggers
 from tests.parti.entities.tapped import execute, select
-from tests.released.programs import RELEASE_0_5, released
 from tests.support.postgres import through_pgbouncer
 from tests.support.waiting import until
 
@@ -235,16 +234,3 @@ async def test_a_restricted_worker_keeps_a_table_that_was_made_through_a_pooler(
             await box.entity(Account, "b").bill(2)
             assert len((await command("export", pooled, "Account", "--logs")).splitlines()) == 2
     assert await select(url, OWED) == [("a", 1), ("b", 2)]
-
-
-@on_both
-@pytest.mark.process
-@pytest.mark.external
-async def test_a_released_store_still_commits_and_its_changes_reach_the_table(url, store):
-    await save(store, {"deleted": {"n": 1}, "changed": {"n": 1}})
-    await command("table", url, "K", "ks", "n:number")
-    program = released(RELEASE_0_5).with_sdk("tests.released.commit_states", url)
-    assert await (await asyncio.create_subprocess_exec(*program)).wait() == 0
-    if url.startswith("sqlite"):
-        await store.prune(0)  # as a current worker does every five seconds
-    assert dict(await select(url, "SELECT key, n FROM ks")) == {"changed": 3, "new": 3}

@@ -8,21 +8,15 @@ from collections import Counter
 
 import pytest
 
-from parti_cli.dev.cluster import Part
-from parti_cli.dev.gateway import gateway_flags
-from parti_cli.dev.settings import sidecar_flags
 from tests.process.gateway.harness import (
     CARTS,
     GRPC,
-    PARTITIONS,
     PATIENT,
-    GatewayHarness,
     add,
     gateway_cluster,
     grpcio_server,
 )
 from tests.programs import program
-from tests.released.programs import RELEASE_0_3, TODAY, released
 from tests.support.grpc_interop import CASES, SERVICE, GrpcioCases, run
 from tests.support.raw_http2 import connect, message
 
@@ -118,40 +112,3 @@ async def test_health_checks_and_evictions_are_calls(tmp_path):
         (harness.notes / "sick").unlink()
         assert await waiting == ("OK", "m1")
         assert harness.history("ada") == ["m1 forget", "m1 add", "m1 add", "m1 forget", "m1 add"]
-
-
-@pytest.mark.external
-async def test_members_and_senders_of_0_3_mix_with_new_ones_through_upgrade_and_rollback(tmp_path):
-    """The servers speak HTTP/1.1. The new member has the protocol gRPC, which 0.3 lacks."""
-    old, harness = released(RELEASE_0_3), GatewayHarness(tmp_path)
-    cluster = harness.cluster
-    cluster._sidecar_command = old.sidecar
-    flags = gateway_flags(["/docs/{key}", CARTS]) + sidecar_flags(["lease_ttl_ms=20s"])
-
-    async def all_serve_http():
-        await harness.wait_spread(2, PARTITIONS)
-        for owner in ("m1", "m2"):
-            key, _ = await harness.key_at(owner)
-            for origin in ("m1", "m2", "m3"):
-                assert (await harness.ask(origin, f"/docs/{key}")).status == 200, (origin, owner)
-
-    try:
-        await harness.open(1, flags, PARTITIONS)
-        cluster._sidecar_command = TODAY.sidecar
-        await asyncio.to_thread(
-            cluster.add, sidecar_arguments=sidecar_flags([GRPC, "gateway_wait_ms=5s"])
-        )
-        cluster._sidecar_command = old.sidecar
-        await asyncio.to_thread(cluster.add, sidecar_arguments=["--role", "sender"])
-        await harness.kill("m3", part=Part.WORKER)
-        await all_serve_http()
-        key, _ = await harness.key_at("m1")
-        assert await add(cluster.addresses("m2").gateway, key) == ("UNAVAILABLE", "no")
-        for programs in (TODAY, old):
-            await harness.restart("m1", programs)
-            await all_serve_http()
-    except BaseException as error:
-        error.add_note(harness.logs())
-        raise
-    finally:
-        await harness.close()

@@ -24,7 +24,6 @@ from tests.process.networks.traffic import (
     say,
     steadily,
 )
-from tests.released.programs import TODAY
 from tests.support.waiting import eventually
 
 VERDICTS = {"drop": "drop", "reset": "reject with tcp reset", "icmp": "reject"}
@@ -288,28 +287,3 @@ async def transfers(network, clusters):
     assert 'parti_rpc_requests_total{rpc="Peer.Snapshot"} 1' in await cluster.page(far, "/metrics")
     assert await cluster.leader() == leader
     assert (await cluster.detours()).keys() == set(permutations((leader, far)))
-
-
-async def roll_forward(network, clusters):
-    """Each step of a roll from an older release fails no call, and no more under a cut."""
-
-    async def failures_under_a_cut():
-        await inject(network, clusters, between_followers)
-        failed = await both(clusters, lambda each: steadily(each, 50, timeout_s=TIMEOUT_S))
-        return [sum(map(len, rounds[-15:])) for rounds in failed], [
-            sum(map(len, r)) for r in failed
-        ]
-
-    counts = [await failures_under_a_cut()]
-    for host in reversed(network.hosts):
-        network.drop()
-        await both(clusters, lambda cluster: cluster.until_served())
-        for cluster in clusters:
-            cluster.programs[host] = TODAY
-        await both(clusters, lambda cluster, host=host: restart(cluster, host))
-        counts.append(await failures_under_a_cut())
-    say(f"failed calls under a cut, in its last 3 s and in all, after each step: {counts}")
-    lasting = [of_clusters for of_clusters, _ in counts]
-    assert all(new <= old for step in lasting for new, old in zip(step, lasting[0], strict=True))
-    assert all(lasting[0])
-    assert not any(lasting[-1])

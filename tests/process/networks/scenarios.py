@@ -26,7 +26,7 @@ from tests.process.networks import healing
 from tests.process.networks.clusters import CacheCluster, GatewayCluster, SdkCluster
 from tests.process.networks.namespaces import HOSTS, Network, ipv4, ipv6
 from tests.process.networks.traffic import LARGE_BYTES, both, dialling, say, steadily
-from tests.released.programs import RELEASE_0_8, RELEASE_0_9, released
+from tests.released.programs import LAST_RELEASE, released
 
 PATIENT_LEASE_MS = 30_000  # where no lease is meant to end, also on a busy machine
 DEFAULT_LEASE_MS = 2_000
@@ -183,12 +183,11 @@ SCENARIOS = {
     "transfers": Scenario(
         healing.transfers, flags=("--snapshot-every-bytes=65536",), tls=True, kinds=(CacheCluster,)
     ),
-    "roll-from-0.8": Scenario(healing.roll_forward, tls=True, release=RELEASE_0_8),
-    "return-beside-0.9": Scenario(
+    "return-beside-release": Scenario(
         healing.detours_between_releases,
         hosts=4,
         tls=True,
-        release=RELEASE_0_9,
+        release=LAST_RELEASE,
         upgraded=("m3", "m4"),
     ),
 }

@@ -11,7 +11,6 @@ from itertools import permutations
 
 from tests.process.networks.namespaces import ipv4, ipv6
 from tests.process.networks.server import LONG_ANSWER, LONG_S
-from tests.released.programs import TODAY
 
 ROUND_EVERY_S = 0.2
 LARGE_BYTES = 4_000
@@ -91,10 +90,7 @@ async def calling(cluster, hosts=(), **options):
 
 @asynccontextmanager
 async def calling_at_length(cluster):
-    """Keep slow calls and streams running on every link, and yield how many were served.
-
-    A link of a released member gets no streams, because 0.9 ends them when its path changes.
-    """
+    """Keep slow calls and streams running on every link, and yield how many were served."""
     owners, served = await cluster.owners(), Counter()
 
     async def one(host, owner, kind):
@@ -105,8 +101,7 @@ async def calling_at_length(cluster):
     async def pace():
         while True:
             for ends in permutations(cluster.hosts, 2):
-                is_current = all(cluster.programs[each] is TODAY for each in ends)
-                for kind in cluster.long_kinds if is_current else ("slow",):
+                for kind in cluster.long_kinds:
                     group.create_task(one(*ends, kind))
             await asyncio.sleep(LONG_S / 2)
 

@@ -21,7 +21,7 @@ from tests.process.membership.crash_helpers import LOST_REASONS, send_to_all, wa
 from tests.process.partitions.worker_helpers import begun
 from tests.process.recorder import boottime_ns, read_executions
 from tests.process.splitting import cli
-from tests.released.programs import RELEASE_0_5, TODAY, released
+from tests.released.programs import LAST_RELEASE, TODAY, released
 from tests.sdks.suites import output
 from tests.support.layout import ROOT
 from tests.support.sdks import GO_WORKER, go_worker_app, released_go_worker_app
@@ -213,10 +213,10 @@ async def test_go_streams_replies_and_passes_memory_through_real_sidecars(grpc_o
 
 
 @pytest.mark.parametrize("old", ["sidecar", "module"])
-async def test_go_sends_and_serves_beside_release_0_5(old, tmp_path):
-    programs, worker = released(RELEASE_0_5), go_twin(grpc_only=False)
+async def test_go_sends_and_serves_beside_the_last_release(old, tmp_path):
+    programs, worker = released(), go_twin(grpc_only=False)
     if old == "module":
-        programs, worker = TODAY, released_go_worker_app(TWIN, RELEASE_0_5)
+        programs, worker = TODAY, released_go_worker_app(TWIN, LAST_RELEASE)
     async with cluster_of(worker, tmp_path, 2, *PATIENT, programs=programs) as harness:
         async with load_of(worker, harness, "m1") as sent:
             await asyncio.to_thread(harness.cluster.reload_workers)

@@ -9,20 +9,12 @@ import pytest
 
 import parti
 from tests.process.harness import running_cluster
-from tests.released.programs import TODAY, released
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 
-@pytest.mark.parametrize(
-    "released_sidecars", [False, pytest.param(True, marks=pytest.mark.external)]
-)
-async def test_a_call_cycle_across_members_fails_immediately(
-    tmp_path: Path, *, released_sidecars: bool
-) -> None:
-    """Sidecars of 0.1 only forward the call chain; the SDK detects the cycle."""
-    programs = released() if released_sidecars else TODAY
-    async with running_cluster(tmp_path, 2, programs=programs) as harness:
+async def test_a_call_cycle_across_members_fails_immediately(tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, 2) as harness:
         here, there = await harness.owned("m1", "m1"), await harness.owned("m2", "m1")
         async with parti.Client(harness.cluster.addresses("m1").app) as client:
             for other in (there[0], here[0]):

@@ -14,7 +14,7 @@ from tests.process.harness import Harness, running_cluster
 from tests.process.history import Outcome
 from tests.process.sending import load_from
 from tests.process.splitting import LONG_LEASE_MS, STEPS, cli, loss, short_freeze, with_faults
-from tests.released.programs import TODAY, released
+from tests.released.programs import TODAY
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -41,11 +41,10 @@ async def refusal(harness: Harness, *words: str) -> str:
     return " ".join(answer.stderr.split())
 
 
-@pytest.mark.external
-async def test_released_workers_stop_a_split_until_it_is_forced(tmp_path: Path) -> None:
-    old, flags = released(), [f"--lease-ttl-ms={LONG_LEASE_MS}", "--partitions=64"]
+async def test_workers_that_ignore_lineages_stop_a_split_until_it_is_forced(tmp_path: Path) -> None:
+    flags = [f"--lease-ttl-ms={LONG_LEASE_MS}", "--partitions=64"]
     flags.append("--initial-level=1")
-    async with running_cluster(tmp_path, 2, arguments=flags, sdk=old) as harness:
+    async with running_cluster(tmp_path, 2, arguments=flags) as harness:
         assert "whole factor" in await refusal(harness, "100")
         assert "parti level raise" in await refusal(harness, "128")
         assert not (await cli(harness, "m1", "level", "raise")).returncode
@@ -56,7 +55,7 @@ async def test_released_workers_stop_a_split_until_it_is_forced(tmp_path: Path) 
             "possible" in (await cli(harness, "m2", "split", "128", "--force", "--dry-run")).stdout
         )
 
-        async with load_from(old, {"m2": harness.cluster.addresses("m2").app}, tmp_path) as sent:
+        async with load_from(TODAY, {"m2": harness.cluster.addresses("m2").app}, tmp_path) as sent:
             answer = await cli(harness, "m2", "split", "128", "--force", "--yes", "-o", "json")
             done = {"partitions_before": 64, "partitions": 128, "state": "done"}
             assert json.loads(answer.stdout) == done

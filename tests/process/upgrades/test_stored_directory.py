@@ -14,9 +14,9 @@ from tests.released.archives import STORED, unpack
 from tests.released.programs import RELEASES, TODAY
 from tests.released.record_directory import (
     ASKED,
-    ASKED_SINCE_0_2,
     BACKUP,
     FED,
+    ITEMS,
     PARTITIONS,
     feed,
     say,
@@ -64,7 +64,7 @@ async def test_store_items_and_feed_positions_are_kept(
             pod.start()
         await pod.wait_state("ready")
         addresses = {"PARTI_ADDRESS": pod.app, "PARTI_ADMIN": pod.admin}
-        listed = say(TODAY, addresses, *ASKED_SINCE_0_2["items"], "-o", "json")
+        listed = say(TODAY, addresses, *ITEMS, "-o", "json")
         stored = say(TODAY, addresses, *ASKED["store"], "-o", "json")
         handled = await asyncio.to_thread(feed, TODAY, addresses, FED + 2)
     then = json.loads((tmp_path / "said.json").read_text())

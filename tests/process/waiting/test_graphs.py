@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import pytest
 
-import parti
 from tests.process.waiting.clusters import TIMEOUT_S, hosted_cluster, python_cluster, run_graph
 from tests.process.waiting.graphs import (
     ALL_PARTITIONS,
@@ -18,7 +17,6 @@ from tests.process.waiting.graphs import (
     chain,
     generate,
 )
-from tests.released.programs import RELEASE_0_13, released
 from tests.support.seeds import chosen_seeds
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
@@ -76,19 +74,12 @@ def hosted(tmp_path_factory):
         yield address
 
 
-@pytest.fixture(scope="module")
-def released_worker(tmp_path_factory):
-    with python_cluster(tmp_path_factory.mktemp("old"), worker=released(RELEASE_0_13)) as address:
-        yield address
-
-
 @pytest.fixture
 def cluster(request):
     return request.getfixturevalue(request.param)
 
 
 HOSTED = pytest.param("hosted", marks=pytest.mark.external)
-RELEASED_WORKER = pytest.param("released_worker", marks=pytest.mark.external)
 
 
 async def check(address, graph, timeout_s=TIMEOUT_S):
@@ -122,20 +113,3 @@ async def test_a_large_generated_graph_finishes(cluster, seed):
 @pytest.mark.parametrize("cluster", ["one_member", HOSTED], indirect=True)
 async def test_the_largest_graphs_finish(cluster, budget):
     await check(cluster, LARGE[budget], timeout_s=300)  # up to 32,000 calls
-
-
-@pytest.mark.long
-@pytest.mark.external
-@pytest.mark.parametrize("budget", SMALL)
-async def test_the_sidecar_keeps_room_for_the_callees_of_a_released_worker(released_worker, budget):
-    await check(released_worker, SMALL[budget])
-
-
-@pytest.mark.long
-@pytest.mark.external
-async def test_the_generator_finds_the_deadlock_of_release_0_13(tmp_path):
-    old = released(RELEASE_0_13)
-    with python_cluster(tmp_path, sidecar=old, worker=old) as address:
-        await check(address, Graph(chain(callers(100, 1), own_turn())))
-        with pytest.raises(parti.PartiError):
-            await run_graph(address, generate(0, FEW_CALLS), timeout_s=30)

@@ -53,5 +53,5 @@ def test_a_released_wheel_is_not_compiled(tmp_path: Path, monkeypatch: pytest.Mo
     monkeypatch.setattr(sys, "executable", str(python))
     monkeypatch.setattr(programs, "_run", run_only_the_build)
     monkeypatch.setattr(programs, "released_tree", lambda _: nullcontext(tmp_path))
-    programs._make(home, programs.BASELINE)
+    programs._make(home, programs.LAST_RELEASE)
     assert modes == [b"0"]

@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.bench.overload.kinds.python import as_message, called_from_python
 from tests.bench.overload.service import Kind, Service, cluster_of, piped
 from tests.bench.overload.situations import ISOLATION, SITUATIONS
-from tests.released.programs import RELEASES, TODAY
+from tests.released.programs import RUNNABLE, TODAY
 from tests.sdks.deployment import with_host
 from tests.support.sdks import go_worker_app, released_go_worker_app, typescript_app
 
@@ -23,7 +23,7 @@ UNORDERED = tuple(name for name in SITUATIONS if name != "burst")
 def go(mode, programs=TODAY):
     if programs.version == TODAY.version:
         return [*go_worker_app(FOLDER / "sleeper_go"), mode]
-    commit = RELEASES[programs.version.removesuffix(".dev0")]
+    commit = RUNNABLE[programs.version.removesuffix(".dev0")]
     return [*released_go_worker_app(FOLDER / "sleeper_go", commit), mode]
 
 

@@ -24,7 +24,7 @@ from tests.parti.entities.databases import on_both
 from tests.parti.entities.table_helpers import command, save
 from tests.parti.entities.tapped import select
 from tests.parti_host.inspection_helpers import run
-from tests.released.programs import RELEASE_0_6, released
+from tests.released.programs import released
 
 on_sqlite = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 CONVERT = "`parti entities convert Vehicle`"
@@ -161,9 +161,9 @@ async def test_an_export_with_classes_shows_defaults_and_a_list_that_became_a_lo
 @on_both
 @pytest.mark.process
 @pytest.mark.external
-async def test_the_tables_and_the_programs_of_0_6_work_beside_those_of_today(url):
+async def test_the_tables_and_the_programs_of_the_last_release_work_beside_those_of_today(url):
     async def old(module, *arguments):
-        program = released(RELEASE_0_6).with_sdk(module, *arguments)
+        program = released().with_sdk(module, *arguments)
         assert await (await asyncio.create_subprocess_exec(*program)).wait() == 0
 
     worker, query = f"{fleet.__name__}_worker", "SELECT key, version, odometer FROM vehicles"

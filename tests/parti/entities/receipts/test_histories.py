@@ -15,7 +15,7 @@ from parti_common.net.backoff import Schedule
 from tests.parti.entities.databases import on_both, with_servers
 from tests.parti.entities.receipts import till
 from tests.parti.entities.receipts.till import METHODS, Till, sale
-from tests.released.programs import RELEASE_0_9, TODAY, released
+from tests.released.programs import TODAY, released
 from tests.support.seeds import chosen_seeds
 
 KEYS = "abcdef"
@@ -102,8 +102,8 @@ async def test_a_generated_history_with_a_tiny_cache_and_colliding_hashes(store,
 
 @with_servers
 @on_both
-async def test_a_roll_from_0_9_and_back_with_splits_and_kills(url):
-    old = released(RELEASE_0_9)
+async def test_a_roll_from_the_last_release_and_back_with_splits_and_kills(url):
+    old = released()
     async with FakeSidecar(partitions=2) as sidecar, parti.Client(sidecar.address) as client:
         history = History(client, 0)
         for number, programs in enumerate((old, TODAY, old, TODAY)):
