@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
 from urllib.parse import urlencode, urlsplit
 
 from tests.parti.entities.kinds import GATES
@@ -35,12 +33,3 @@ def use_log(app: Application) -> Application:
     app.turns |= {"add": add, "review": read}
     app.shared["read"] = read
     return app
-
-
-async def main() -> None:
-    await use_log(Application(port=int(os.environ["PORT"]))).start()
-    await asyncio.Event().wait()
-
-
-if __name__ == "__main__":
-    asyncio.run(main())
