@@ -178,6 +178,7 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
         word
         for page in PAGES
         if page not in CODE_PAGES  # they name functions, which test_architecture.py checks
+        if page.name != "CHANGELOG.md"  # it names what a release has removed
         for word in words(page)
         if re.fullmatch(r"[a-z]+(?:_[a-z0-9]+)+", word)
     }
