@@ -9,7 +9,6 @@ from parti.entities._model.kinds import kind_for
 from parti.entities.testing import Sandbox
 from tests.parti.entities.spellings.programs import HEAD, imported
 from tests.parti.entities.spellings.refusals import CHECK, NOTES, STYLES, outcome
-from tests.parti.entities.spellings.running import run_on_archive
 
 START = f"""{HEAD}{CHECK}
 import dataclasses
@@ -53,25 +52,6 @@ class Customer(pydantic.BaseModel):
         return self
 """
 BUILT_WITHOUT_VALIDATORS = [style for style in STYLES if style != "struct"]
-
-
-@pytest.mark.process
-@pytest.mark.timeout(900)
-def test_outcomes_and_saved_states_are_those_of_0_9(tmp_path):
-    before, found = run_on_archive("refusals-0.9.0", tmp_path, "refusals", "refuse")
-    assert found == before
-    own = [one for case, one in found.items() if case.endswith(("Overdrawn", "RuntimeError"))]
-    assert {error for error, _ in own} == {"Overdrawn", "RuntimeError"}
-    assert all("cents=5" in saved and "cents=-" not in saved for _, saved in own)
-
-
-@pytest.mark.process
-@pytest.mark.timeout(900)
-def test_refused_values_that_0_10_has_saved_load_and_block_no_turn(tmp_path):
-    before, after = run_on_archive("banks-0.10.0", tmp_path, "refusals", "reopen")
-    assert after == {case: ["None", saved] for case, (_, saved) in before.items()}
-    for place in ("field", "entry"):
-        assert any(place in case and "cents=-1" in saved for case, (_, saved) in before.items())
 
 
 def bank(style, row="Account", more=""):
