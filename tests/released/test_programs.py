@@ -9,7 +9,14 @@ import pytest
 
 import parti
 from parti_cli.dev.launching import import_path_environment
-from tests.released.programs import LAST_VERSION, REQUIRED, TODAY, missing_history, released
+from tests.released.programs import (
+    LAST_VERSION,
+    RELEASES,
+    REQUIRED,
+    TODAY,
+    missing_history,
+    released,
+)
 
 
 @pytest.mark.external
@@ -30,6 +37,13 @@ def test_an_application_imports_the_sdk_that_it_is_given() -> None:
         command = programs.with_sdk("inspect", "parti", "--details")
         said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
         assert f"Origin: {home}/" in said
+
+
+@pytest.mark.external
+def test_no_test_can_install_an_older_release() -> None:
+    released()  # skips without the history
+    with pytest.raises(AssertionError, match="use an archive"):
+        released([*RELEASES.values()][-3])
 
 
 @pytest.mark.external

@@ -37,7 +37,7 @@ def test_no_file_keeps_the_old_version_and_each_can_get_it_back():
 @pytest.mark.parametrize(
     ("path", "text"),
     [
-        ("tests/released/programs.py", '"7.1.0": RELEASE_7_1'),
+        ("tests/released/programs.py", '"7.1.0": "72016c8a"'),
         ("docs/a.md", "Since 7.1.0, or with parti-sidecar:7.1.01 and parti-sidecar:7.1.0.dev0"),
         ("pyproject.toml", '"other>=7.1.0"'),
         ("sdk/typescript/package-lock.json", '"node_modules/a": {\n"version": "7.1.0"'),
