@@ -29,7 +29,7 @@ def test_only_todays_images_are_compiled(tmp_path: Path, monkeypatch: pytest.Mon
     monkeypatch.setattr(buildah, "_buildah", record)
     monkeypatch.setattr(buildah, "_ensure_base", Mock())
     monkeypatch.setattr(layout, "cache_folder", lambda: tmp_path)
-    monkeypatch.setattr(parti_images, "released", lambda _: programs.TODAY)
+    monkeypatch.setattr(parti_images, "released", lambda: programs.TODAY)
     parti_images.build()
     assert set(modes) == {"COMPILE=1"}
     modes.clear()
