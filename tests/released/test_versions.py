@@ -62,8 +62,7 @@ async def test_callers_and_workers_of_both_releases_convert_each_value_once(prog
         async with worker("last", 1):
             await drive("last", 1, MILES)
             await drive("today", 1, MILES)
-            outcome = await ask("today", 2, "listed(van(timeout=1).replay())")
-            assert outcome.startswith(("NotExecuted", "UnknownOutcome")), "it waits"
+            await read("today", 2, KM)
         async with worker("today", 1):
             await drive("last", 1, MILES)
             await read("today", 2, KM)
