@@ -21,7 +21,7 @@ REMEDY = "upgrade all members to 0.14 first"
 
 async def test_both_sides_log_the_refusal_the_cluster_serves_and_the_remedy_works(tmp_path):
     old, last = released(REFUSED_RELEASE), released(LAST_RELEASE)
-    async with running_cluster(tmp_path, 3, programs=old, sdk=old, partitions=8) as harness:
+    async with running_cluster(tmp_path, 3, programs=old, sdk=old) as harness:
         cluster = harness.cluster
 
         def has_logged(name):
@@ -50,7 +50,7 @@ async def test_both_sides_log_the_refusal_the_cluster_serves_and_the_remedy_work
 
 async def test_a_killed_cluster_of_a_refused_release_starts_with_its_data(tmp_path):
     old = released(REFUSED_RELEASE)
-    async with running_cluster(tmp_path, 3, programs=old, sdk=old, partitions=8) as harness:
+    async with running_cluster(tmp_path, 3, programs=old, sdk=old) as harness:
         cluster = harness.cluster
         async with parti.Client(cluster.addresses("m1").app) as client:
             await client.kv.put("fruit", "apple")
