@@ -8,7 +8,7 @@
  */
 
 import { issuePaths, pathName, type Schema, validated } from "./schema.js";
-import { isPlainObject, REPLACED, stringify, toJson } from "./values.js";
+import { isPlainObject, REPLACED, stateToJson, stringify, toJson } from "./values.js";
 
 export type Fields = Record<string, unknown>;
 export type Path = (string | number)[];
@@ -56,7 +56,7 @@ type Marked = Fields & { [REPLACED]?: Replaced };
 export function parsed(schema: Schema, saved: unknown, name: string): Fields {
   const output = validated(schema, saved, name);
   if (!isPlainObject(output)) throw new TypeError(`${name} must be a plain object`);
-  return JSON.parse(toJson(output, name)) as Fields;
+  return JSON.parse(stateToJson(output, name)) as Fields;
 }
 
 /** Returns the state for saved fields. */
@@ -68,7 +68,7 @@ export function loadWithSchema(schema: Schema, saved: Fields, warn: Warn): Loade
   const before = differences.length ? objectsIn(state) : undefined;
   const save = (left: Marked) => {
     if (left !== state) keepTopLevel(state, left, differences);
-    const json = toJson(left, "state");
+    const json = stateToJson(left);
     if (before) warnOfDropped(differences, before, objectsIn(left), warn);
     const differenceAfter = (text: string) =>
       firstDifference(JSON.parse(json), read(schema, JSON.parse(text), "state").state, []);

@@ -11,7 +11,7 @@
 import { isSchema, pathName, type Schema } from "./schema.js";
 import type { Fields, Loaded, Path, Warn } from "./schema-state.js";
 import { define, loadWithSchema, parsed, UNREAD, upgradeWithSchema } from "./schema-state.js";
-import { isPlainObject, stringify, toJson } from "./values.js";
+import { isPlainObject, stateToJson, stringify } from "./values.js";
 
 /** The declared state of a kind. */
 export interface Shape {
@@ -41,7 +41,7 @@ export function shapeOf(state: object, kind: string): Shape {
 }
 
 function plainShape(given: Fields): Shape {
-  const json = toJson(given, "state");
+  const json = stateToJson(given);
   const [defaults, declared] = [JSON.parse(json) as Fields, new Set(Object.keys(given))];
   const load: Shape["load"] = (stored, warn) => {
     const [saved, deleted] = splitRemoved(stored);
@@ -76,7 +76,7 @@ function plainShape(given: Fields): Shape {
       const entries = kept.map((key): [string, unknown] => [key, saved[key]]);
       const paths = removedPaths(defaults, left, deleted);
       if (paths.length) entries.push([REMOVED_KEY, paths]);
-      return toJson(entries.length ? { ...left, ...Object.fromEntries(entries) } : left, "state");
+      return stateToJson(entries.length ? { ...left, ...Object.fromEntries(entries) } : left);
     };
     return { state, save };
   };

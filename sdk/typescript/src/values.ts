@@ -11,6 +11,8 @@ const VALUE_BYTES_MAX = 1 << 20;
 /** @internal The key under which an object of a state notes the values that its schema replaced. */
 export const REPLACED = Symbol.for("parti.replaced");
 
+type Rules = "message" | "voids" | "state";
+
 interface Fault {
   path: string;
   problem: string;
@@ -22,7 +24,19 @@ interface Fault {
  * `voids`, `undefined` in an array passes too, and becomes `null`.
  */
 export function toJson(value: unknown, name: string, voids = false): string {
-  const fault = findFault(value, 0, voids);
+  return checkedJson(value, name, voids ? "voids" : "message");
+}
+
+/**
+ * Returns the JSON of a state, in which an object without a prototype is refused too. The next turn
+ * would get it with one, and find `constructor` in a dictionary that never had that key.
+ */
+export function stateToJson(state: unknown, name = "state"): string {
+  return checkedJson(state, name, "state");
+}
+
+function checkedJson(value: unknown, name: string, rules: Rules): string {
+  const fault = findFault(value, 0, rules);
   if (fault) throw new TypeError(`${name}${fault.path.slice(0, 200)} ${fault.problem}`);
   return stringify(value);
 }
@@ -92,7 +106,7 @@ export function isPlainObject(value: unknown): value is Record<string, unknown> 
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
-function findFault(value: unknown, depth: number, voids: boolean): Fault | undefined {
+function findFault(value: unknown, depth: number, rules: Rules): Fault | undefined {
   switch (typeof value) {
     case "boolean":
       return undefined;
@@ -104,20 +118,20 @@ function findFault(value: unknown, depth: number, voids: boolean): Fault | undef
       if (value === null) return undefined;
       if (depth === DEPTH_MAX) return lossy(`circular or over ${DEPTH_MAX} levels deep`, "ids");
       return Array.isArray(value)
-        ? faultOfArray(value, depth, voids)
-        : faultOfObject(value, depth, voids);
+        ? faultOfArray(value, depth, rules)
+        : faultOfObject(value, depth, rules);
     case "undefined":
-      return voids ? undefined : lossy("undefined", "null");
+      return rules === "voids" ? undefined : lossy("undefined", "null");
     default:
       return lossy(`a ${typeof value}`, "plain data, such as a string");
   }
 }
 
-function faultOfArray(array: unknown[], depth: number, voids: boolean): Fault | undefined {
+function faultOfArray(array: unknown[], depth: number, rules: Rules): Fault | undefined {
   // Only `Array.prototype` is itself an array; the prototypes of subclasses are not.
-  if (!Array.isArray(Object.getPrototypeOf(array))) return faultOfObject(array, depth, voids);
+  if (!Array.isArray(Object.getPrototypeOf(array))) return faultOfObject(array, depth, rules);
   for (let index = 0; index < array.length; index++) {
-    const fault = findFault(array[index], depth + 1, voids);
+    const fault = findFault(array[index], depth + 1, rules);
     if (fault) return { ...fault, path: `[${index}]${fault.path}` };
   }
   const extra = Object.keys(array)[array.length];
@@ -126,18 +140,21 @@ function faultOfArray(array: unknown[], depth: number, voids: boolean): Fault | 
     : { ...lossy("a property of an array", "an object"), path: `.${extra}` };
 }
 
-function faultOfObject(object: object, depth: number, voids: boolean): Fault | undefined {
+function faultOfObject(object: object, depth: number, rules: Rules): Fault | undefined {
   if (!isPlainObject(object)) {
     const type = (object as { constructor?: { name?: string } }).constructor?.name;
     const what = type ? `an instance of ${type}` : "an instance of a class";
     return lossy(what, "a plain object, an array or a string");
+  }
+  if (rules === "state" && Object.getPrototypeOf(object) === null) {
+    return lossy("an object without a prototype", "{ ...object }, or pairs for users' keys");
   }
   if (Object.getOwnPropertySymbols(object).some((key) => key !== REPLACED)) {
     return lossy("keyed by a symbol", "strings");
   }
   for (const key of Object.keys(object)) {
     if (!key.isWellFormed()) return lossy("keyed by a lone surrogate", "whole text");
-    const fault = object[key] === undefined ? undefined : findFault(object[key], depth + 1, voids);
+    const fault = object[key] === undefined ? undefined : findFault(object[key], depth + 1, rules);
     if (fault) return { ...fault, path: `.${key}${fault.path}` };
   }
   return undefined;

@@ -130,16 +130,45 @@ test("each function of a context and of a log can be destructured", async () => 
   }
 });
 
-test("an object without a prototype counts as plain, also inside the state", async () => {
-  const bare = <T extends object>(fields: T) => Object.assign(Object.create(null) as T, fields);
-  const state = { limits: { day: 1, week: 7 } as Record<string, number> };
+const bare = <T extends object>(fields: T) => Object.assign(Object.create(null) as T, fields);
+
+test("an argument or a result without a prototype arrives as a plain object", async () => {
   const User = entity("User", {
-    state,
-    turns: { set: (c) => void (c.state = bare({ limits: bare({ day: 2 }) })) },
-    shared: { read: (c) => c.state, echo: (_, value: unknown) => value },
+    state: { last: null as unknown },
+    turns: { keep: (c, value: unknown) => bare({ kept: (c.state.last = value) }) },
   });
   const user = new Sandbox(User).entity(User, "a");
-  await user.set();
-  assert.deepEqual(await user.read(), { limits: { day: 2 } });
-  await assert.rejects(user.echo(bare({ at: new Date() })), /args\[0\]\.at is an instance of Date/);
+  assert.deepEqual(await user.keep(bare({ at: [bare({ n: 2 })] })), { kept: { at: [{ n: 2 }] } });
+  await assert.rejects(user.keep(bare({ at: new Date() })), /args\[0\]\.at is an instance of Date/);
+});
+
+test("a state refuses an object without a prototype, and names its field", async () => {
+  type State = { counts: unknown };
+  const schemaOf = (counts: unknown) => ({
+    "~standard": {
+      version: 1 as const,
+      vendor: "test",
+      validate: (saved: unknown) => ({ value: { counts, ...(saved as object) } }),
+    },
+  });
+  const places: [(c: { state: State }) => unknown, RegExp][] = [
+    [(c) => (c.state.counts = bare({})), /state\.counts is an object without a prototype/],
+    [(c) => (c.state.counts = [{ a: bare({}) }]), /state\.counts\[0\]\.a is an object without/],
+    [(c) => (c.state = bare({ counts: 1 })), /state is an object without/],
+  ];
+  for (const declared of [(counts: unknown) => ({ counts }), schemaOf]) {
+    const initial = declared(0) as State;
+    for (const [change, error] of places) {
+      const Words = entity("Words", {
+        state: initial,
+        turns: { change: (c) => void change(c) },
+        shared: { read: (c) => c.state },
+      });
+      const words = new Sandbox(Words).entity(Words, "a");
+      await assert.rejects(words.change(), error);
+      assert.deepEqual(await words.read(), { counts: 0 });
+    }
+    const state = declared(bare({})) as State;
+    assert.throws(() => entity("Words", { state }), /counts is an object without/);
+  }
 });
