@@ -296,6 +296,12 @@ _ENTITIES: Final = (
         "s",
         ((f"parti_entity_due_late_seconds{_OF}", "{{pod}}"),),
     ),
+    Panel(
+        "Blocked senders of tells",
+        "Pairs of sender and receiver whose tells wait behind an earlier one, by kind.",
+        "short",
+        ((f"sum by (kind) (parti_entity_blocked_senders{_OF})", "{{kind}}"),),
+    ),
 )
 
 _FEEDS: Final = (

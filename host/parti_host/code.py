@@ -27,6 +27,7 @@ from parti.entities._hosting import (
     Logs,
     PartiError,
     RefusedError,
+    RetryAfter,
     Saved,
     SharedCall,
     Target,
@@ -80,14 +81,15 @@ class RemoteCode:
     async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:  # noqa: ARG002
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
         cell, now_ms = effect.cell, self._now_ms()
-        name, more = turn.name, b""
-        if not name and turn.origin:  # a reminder or tell
-            more = b',"due":true'
+        name, is_due = turn.name, not turn.name and bool(turn.origin)  # a reminder or tell
+        if is_due:
             name = receipt_id(cell.id[1].encode(), Call(turn.title, id=turn.id))
-        more += b',"can_erase":true,"turn_id":"%b"' % turn.id.encode()
-        if turn.missed_ticks:
-            more += b',"missed_ticks":%d' % turn.missed_ticks
+        more = b'%b,"can_erase":true,"turn_id":"%b"' % (
+            _due_fields(turn) if is_due else b"",
+            turn.id.encode(),
+        )
         job = _job(cell, cell.state, target, turn, now_ms, more, self._timeout_s)
+        job.is_due = is_due
         if target.method.streams:
             job.on_chunk = functools.partial(_pass_chunk, job, turn)
             job.resumable = target.method.resumable
@@ -208,6 +210,8 @@ class RemoteCode:
         if line.ok or line.error is not None:
             return line
         if line.failed is not None:
+            if job.is_due and line.retry_after_ms is not None:
+                raise RetryAfter(line.retry_after_ms / 1000)
             cause = PartiError(line.failed) if line.indirect else None  # see `is_indirect`
             raise ApplicationError(title, line.failed) from cause
         why = (line.refused or line.busy or "").removeprefix(f"{title}: ")  # the SDKs name it too
@@ -294,6 +298,16 @@ def _job(
     values = (target.method.fields, to_json(cell.id[1]), target.arguments, state, now_ms, more)
     fields = b'%b,"key":%b,"args":%b,%b,"now_ms":%d%b' % values
     return Job(fields, timeout_s, asyncio.get_running_loop().create_future())
+
+
+def _due_fields(turn: Turn) -> bytes:
+    """Return the fields of a job that only a reminder or tell has."""
+    fields = b',"due":true'
+    if turn.failures:
+        fields += b',"attempt":%d' % (turn.failures + 1)
+    if turn.missed_ticks:
+        fields += b',"missed_ticks":%d' % turn.missed_ticks
+    return fields
 
 
 def _pass_chunk(job: Job, turn: Turn, chunk: Raw) -> None:

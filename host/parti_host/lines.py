@@ -51,6 +51,7 @@ class Line(msgspec.Struct, frozen=True):
     args: list[Raw] | None = None  # the arguments of the error
     failed: str | None = None
     indirect: bool | None = None  # the method timed out, or failed because one of its calls did
+    retry_after_ms: float | None = None  # the pause that a failed reminder or tell has chosen
     refused: str | None = None
     busy: str | None = None
     state: Raw = Raw()
@@ -88,6 +89,7 @@ class Job:
     on_loss: Callable[[int], None] | None = None  # gets `losses` after each increase
     was_lost: bool = False  # one of the losses was of this job, so its method may have run
     ran_before: bool = False  # its subscription has just had a result, so it need not run alone
+    is_due: bool = False  # it is a reminder or tell
     request: Request | None = None
     # Set for a generator turn, which travels alone. It may raise ValueError to fail the turn.
     on_chunk: Callable[[Raw], None] | None = None

@@ -68,7 +68,9 @@ class HostConfig:
     )
     sleep_after_ms: int = _ms(300_000, 0, "an entity leaves memory after this time without a call")
     remember_calls_ms: int = _ms(
-        300_000, entity_limits.RECEIPT_MS_MIN, "how long after its deadline a call's id is known"
+        entity_limits.REMEMBER_CALLS_MS,
+        entity_limits.RECEIPT_MS_MIN,
+        "how long after its deadline a call's id is known",
     )
     awake_max: int = setting(
         Number(0, 1 << 40), "the most idle entities in memory", default=100_000

@@ -363,8 +363,15 @@ class FeedCounts(_message.Message):
     def __init__(self, calls: _Optional[int] = ..., failed_calls: _Optional[int] = ..., failing_key_hashes: _Optional[_Iterable[int]] = ..., connected: _Optional[_Mapping[str, bool]] = ...) -> None: ...
 
 class EntityCounts(_message.Message):
-    __slots__ = ("turns", "commits", "repeats", "busy", "due_failures", "store_failures", "fenced", "reused_ids", "call_failures", "lost_commits", "crashes", "dropped_fields", "inferred_copies", "awake", "receipt_bytes", "due_late_seconds", "due_failing")
+    __slots__ = ("turns", "commits", "repeats", "busy", "due_failures", "store_failures", "fenced", "reused_ids", "call_failures", "lost_commits", "crashes", "dropped_fields", "inferred_copies", "awake", "receipt_bytes", "due_late_seconds", "due_failing", "blocked_senders", "blocked_seconds")
     class DueFailingEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class BlockedSendersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -388,6 +395,8 @@ class EntityCounts(_message.Message):
     RECEIPT_BYTES_FIELD_NUMBER: _ClassVar[int]
     DUE_LATE_SECONDS_FIELD_NUMBER: _ClassVar[int]
     DUE_FAILING_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_SENDERS_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_SECONDS_FIELD_NUMBER: _ClassVar[int]
     turns: int
     commits: int
     repeats: int
@@ -405,7 +414,9 @@ class EntityCounts(_message.Message):
     receipt_bytes: int
     due_late_seconds: int
     due_failing: _containers.ScalarMap[str, int]
-    def __init__(self, turns: _Optional[int] = ..., commits: _Optional[int] = ..., repeats: _Optional[int] = ..., busy: _Optional[int] = ..., due_failures: _Optional[int] = ..., store_failures: _Optional[int] = ..., fenced: _Optional[int] = ..., reused_ids: _Optional[int] = ..., call_failures: _Optional[int] = ..., lost_commits: _Optional[int] = ..., crashes: _Optional[int] = ..., dropped_fields: _Optional[int] = ..., inferred_copies: _Optional[int] = ..., awake: _Optional[int] = ..., receipt_bytes: _Optional[int] = ..., due_late_seconds: _Optional[int] = ..., due_failing: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    blocked_senders: _containers.ScalarMap[str, int]
+    blocked_seconds: int
+    def __init__(self, turns: _Optional[int] = ..., commits: _Optional[int] = ..., repeats: _Optional[int] = ..., busy: _Optional[int] = ..., due_failures: _Optional[int] = ..., store_failures: _Optional[int] = ..., fenced: _Optional[int] = ..., reused_ids: _Optional[int] = ..., call_failures: _Optional[int] = ..., lost_commits: _Optional[int] = ..., crashes: _Optional[int] = ..., dropped_fields: _Optional[int] = ..., inferred_copies: _Optional[int] = ..., awake: _Optional[int] = ..., receipt_bytes: _Optional[int] = ..., due_late_seconds: _Optional[int] = ..., due_failing: _Optional[_Mapping[str, int]] = ..., blocked_senders: _Optional[_Mapping[str, int]] = ..., blocked_seconds: _Optional[int] = ...) -> None: ...
 
 class MemoryPiece(_message.Message):
     __slots__ = ("partition", "epoch", "size_bytes", "offset", "data")

@@ -95,6 +95,10 @@ CASES = {
         {"parti_entity_due_late_seconds{}": "0+30x15"},
         {"parti_entity_due_late_seconds{}": "1x12 600x2"},
     ),
+    "PartiTellsBlocked": (
+        {"parti_entity_blocked_seconds{}": "3600+60x15"},
+        {"parti_entity_blocked_seconds{}": "0+60x15"},
+    ),
     "PartiCallKillsApplication": (
         {"parti_entity_crashes_total{}": "0x13 1 1"},
         {"parti_entity_crashes_total{}": "3x15"},

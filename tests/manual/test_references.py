@@ -32,6 +32,7 @@ from tests.surface.removals import removed
 from tools import render_docs
 
 PACKAGES = {path.name for folder in SOURCE_FOLDERS for path in (ROOT / folder).iterdir()}
+TABLES = {f"parti_{name}" for name in ("call", "due", "entity", "receipt", "serial")}
 METRICS = {one.name for one in CATALOG} | {one.name for one in Metrics().catalog}
 METRICS |= {name for name, _, _ in HOST_METRICS}
 
@@ -136,7 +137,7 @@ def test_a_command_that_was_checked_shows_its_whole_help(monkeypatch: pytest.Mon
 
 
 def test_metrics_named_on_pages_exist() -> None:
-    known = METRICS | {"parti_entity"}  # the table of entities
+    known = METRICS | TABLES
     named = {
         word for page in PAGES for word in words(page) if re.fullmatch(r"parti_[a-z_]+[a-z]", word)
     }
@@ -153,7 +154,7 @@ def test_every_metric_that_asks_for_an_alert_is_explained() -> None:
 def test_settings_and_fields_named_on_pages_exist() -> None:
     known = {row.name for row in SETTINGS} | METRICS
     known |= {"now_ms", "can_erase"}  # of the host's request lines, which are written as bytes
-    known |= {"client_min_messages", "max_standby_streaming_delay", "parti_entity"}  # in PostgreSQL
+    known |= {"client_min_messages", "max_standby_streaming_delay", *TABLES}  # in PostgreSQL
     known |= {"autoload_with", "include_name", "pg_restore"}  # of SQLAlchemy, Alembic, PostgreSQL
     known |= {"max_payload", "num_delivered"}  # of NATS
     known |= {"connect_lazy"}  # of tonic

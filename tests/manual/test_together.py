@@ -93,16 +93,17 @@ async def test_a_transfer_that_waits_through_a_restart_arrives_or_returns(monkey
 
 
 @pytest.mark.slow
-async def test_a_tell_that_raises_loses_the_money_and_logs_the_quoted_text(monkeypatch, caplog):
+async def test_a_tell_that_raises_is_kept_with_its_money(monkeypatch):
     code = FILES["bank.py"].replace("self.tell(Account.refund, sender, cents)", "raise Rejected")
     account = module(monkeypatch, "bank", code).Account
     async with Sandbox(account) as sandbox:
         await sandbox.entity(account, "alice").open(100)
         await sandbox.entity(account, "alice").transfer("nobody", 50)
+        with pytest.raises(RuntimeError, match=r"Account\.receive of 'nobody' \(Rejected"):
+            await sandbox.run_for(HOUR_S)
+        await sandbox.entity(account, "nobody").open(0)
         await sandbox.run_for(HOUR_S)
-        assert await sandbox.entity(account, "alice").balance() == 50
-    (quoted,) = re.findall(r"logs for `(.*?)`", written(PAGE))
-    assert f"Account.receive of 'nobody' {quoted}: Rejected" in caplog.text
+        assert await sandbox.entity(account, "nobody").balance() == 50
 
 
 STEPS = ("hold", "held", "sold_out", "charge", "charged", "declined", "confirm", "confirmed")
@@ -175,7 +176,7 @@ async def test_an_issue_waits_for_every_reader_even_after_its_deadline(monkeypat
 
 
 @pytest.mark.slow
-async def test_a_price_that_is_overtaken_does_not_replace_the_newer_one(monkeypatch):
+async def test_the_newer_price_stays_if_the_tell_of_the_older_one_fails(monkeypatch):
     prices = recipe(monkeypatch, "prices", "update")
 
     class Catalog(prices.Catalog, name="Catalog"):
@@ -187,8 +188,6 @@ async def test_a_price_that_is_overtaken_does_not_replace_the_newer_one(monkeypa
         await sandbox.advance()
         prices.stalled.clear()
         await sandbox.entity(prices.Product, "lamp").set_price(20)
-        await sandbox.advance()
-        assert await sandbox.entity(Catalog, "main").price("lamp") == 20
         await sandbox.run_for(HOUR_S)
         assert await sandbox.entity(Catalog, "main").price("lamp") == 20
 

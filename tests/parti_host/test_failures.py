@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from asyncio import ensure_future, gather
 
 import pytest
@@ -127,16 +128,32 @@ async def test_a_poison_call_fails_alone(box, app):
     assert await lines_of(box, ["bad"]) == [[]]
 
 
-async def test_each_tell_that_an_entity_error_drops_is_counted_and_named(box, app, caplog):
-    args = [{"error": "Declined", "args": [7], "note": "secret"}]
-    tells = [{"kind": "Log", "method": "answer", "key": key, "args": args} for key in KEYS]
+@pytest.mark.parametrize(
+    ("answer", "pauses_s", "logged"),
+    [
+        ({"error": "Declined", "args": [7]}, [1, 2], '["Declined",[7]]'),
+        ({"failed": "throttled", "retry_after_ms": 9_999.5}, [10, 10], ""),
+    ],
+)
+async def test_a_tell_that_is_not_ok_is_retried_with_its_attempt(
+    box, app, caplog, answer, pauses_s, logged
+):
+    tells = [{"kind": "Log", "method": x, "key": "b", "args": [answer]} for x in ("answer", "add")]
     await call(app.url, "Log.answer", "a", {"ok": 0, "tells": tells})
     await box.advance()
-    assert box.worker.entity_counts.due_failures == len(KEYS)
-    for key in KEYS:
-        [line] = [x for x in caplog.records if f"Log.answer of {key!r}" in x.getMessage()]
-        assert (line.levelname, '["Declined",[7]]' in line.getMessage()) == ("WARNING", True)
-    assert "secret" not in caplog.text
+    for pause_s in pauses_s:
+        await box.advance(pause_s - 0.5)
+        await box.advance(0.5)
+    seen = [(x["now_ms"], x.get("attempt")) for x in app.seen if x["key"] == "b"]
+    times_s = itertools.accumulate(pauses_s, initial=0)
+    assert seen == [(seen[0][0] + 1000 * x, y) for x, y in zip(times_s, (None, 2, 3), strict=True)]
+    assert box.worker.entity_counts.due_failures == 3 * bool(logged)
+    assert (logged in caplog.text, "ERROR" in caplog.text) == (True, bool(logged))
+
+
+async def test_a_call_ignores_a_chosen_pause(box, app):
+    got = await call(app.url, "Log.answer", "a", {"failed": "throttled", "retry_after_ms": 5})
+    assert (got.status, "throttled" in got.body["message"]) == (502, True)
 
 
 async def test_a_poison_reminder_backs_off_and_runs_once_it_is_harmless(box, app):

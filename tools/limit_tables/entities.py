@@ -63,9 +63,9 @@ ENTITIES = (
         f"{ENTITY_TEST}[chunks]",
     ),
     row(
-        "The reminders and tells that one erasure deletes",
+        "The reminders and tells that `erase_entity` deletes",
         entities.ERASED_DUE_MAX,
-        "The call fails, and nothing is deleted.",
+        "The call fails, and nothing is deleted. `parti entities delete --erase` has no limit.",
         "parti/entities/test_erasure.py::test_an_impossible_erasure_changes_nothing",
     ),
     row(
@@ -133,8 +133,20 @@ ENTITIES = (
         "Entities that run reminders or tells at once",
         f"{entities.DUE_ENTITIES_PER_PARTITION_MAX} for a partition and "
         f"{entities.DUE_ENTITIES_MAX:,} for a worker",
-        "The others wait.",
+        f"They take turns: after {span(entities.DUE_PLACE_MS)}, an entity goes to the back.",
         "parti/entities/test_boundaries.py::test_entities_beyond_the_limit_run_their_tells_later",
+    ),
+    row(
+        "Entities that have gone to the back, and wait for their next turn",
+        f"{entities.DUE_RESTING_PER_PARTITION_MAX:,} for a partition",
+        "Further ones keep their place until they have run all their reminders and tells.",
+        "parti/entities/tells/test_fairness.py::test_above_the_limit_an_entity_keeps_its_place",
+    ),
+    row(
+        "The pause of `RetryAfter`",
+        f"1 ms to {entities.RETRY_AFTER_S_MAX // 86_400} days",
+        "The nearest of these limits applies.",
+        "parti/entities/tells/test_attempts.py::test_a_pause_is_clamped",
     ),
     row(
         "Due reminders and tells in a worker's memory",
@@ -160,12 +172,6 @@ ENTITIES = (
         f"{span(sdk.FAILURE_LOG_EVERY_MS)} for Python calls without interceptors",
         "More are only counted, as are repeats of a failure.",
         f"{_FAILURE_LOGS}::test_the_different_failures_of_an_interval_are_limited",
-    ),
-    row(
-        "The logged reminders and tells of one method that an `EntityError` has dropped",
-        f"{entities.DROPPED_LOGGED_MAX:,} in {span(entities.LOG_EVERY_S * 1000)}",
-        "One line gives the number of the others.",
-        f"{_FAILURE_LOGS}::test_only_a_flood_of_dropped_tells_is_summarized",
     ),
     row(
         "The names of a worker's kinds and shared methods, together",

@@ -96,7 +96,7 @@ parti-clusters:
     labels: {severity: warning}
     annotations:
       summary: "{{ $value }} reminders or tells of {{ $labels.kind }} in {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} keep failing"
-      description: They are retried until they succeed or are cancelled, and no caller sees their errors.
+      description: They are retried until they succeed or are cancelled, and no caller sees their errors. A tell holds back its sender's later tells to that entity.
   - alert: PartiRemindersLate
     expr: max by (namespace, parti_dev_cluster) (parti_entity_due_late_seconds) > 60
     for: 5m
@@ -104,6 +104,13 @@ parti-clusters:
     annotations:
       summary: "Reminders of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} are {{ $value | humanizeDuration }} late"
       description: Reminders and tells become due faster than they run, or their entities are busy.
+  - alert: PartiTellsBlocked
+    expr: max by (namespace, parti_dev_cluster) (parti_entity_blocked_seconds) > 3600
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "Tells of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} have waited {{ $value | humanizeDuration }} behind an earlier one"
+      description: A tell keeps failing or raising RetryAfter, and its sender's later tells to that entity wait for it.
   - alert: PartiCallKillsApplication
     expr: >-
       sum by (namespace, parti_dev_cluster) (increase(parti_entity_crashes_total[15m])) > 0

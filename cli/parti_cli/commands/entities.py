@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import getpass
 import os
+import shlex
 from collections.abc import Iterator
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -16,13 +17,19 @@ from msgspec import Raw
 
 from parti_cli import output
 from parti_cli.connection import AppConnection
-from parti_cli.entities.calls import ask, inspect, json_text, signature
+from parti_cli.entities.calls import RefusedError, ask, inspect, json_text, signature
 from parti_cli.entities.conversion import Conversion
 from parti_cli.errors import CliError, UsageError
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, app_options
 from parti_cli.termination import raise_on_termination
-from parti_common.formats.entity_calls import REPAIR_PREFIX
+from parti_common.formats.entity_calls import (
+    ALL_TELLS,
+    BACKLOG,
+    NOT_FOUND,
+    REPAIR_PREFIX,
+    random_call_id,
+)
 
 __all__ = ["entities"]
 
@@ -123,8 +130,9 @@ def log(settings: Settings, kind: str, key: str, name: str, start: int, limit: i
 def reminders(settings: Settings, kind: str, key: str | None, limit: int, *, failing: bool) -> None:
     """List the reminders and waiting tells of KIND, or of one entity. Tells are named ~...
 
-    JSON, one line each: {key, name, method, args, kwargs, at_ms, every_ms, cron, timezone,
-    failures, error}.
+    A blocked tell waits for an earlier one of its sender, whose name begins with the same 18
+    characters. JSON, one line each: {key, name, method, args, kwargs, at_ms, blocked, every_ms,
+    cron, timezone, failures, error}.
     """
     with settings.app() as app:
         # Filtered here, so that it works with workers of every release and with every store.
@@ -197,7 +205,17 @@ def set_(
 @app_options
 def delete(settings: Settings, kind: str, key: str, call_id: str | None, *, erase: bool) -> None:
     """Repair: delete an entity's state and logs. Without --erase, its reminders and tells stay."""
-    _repair(settings, kind, key, call_id, "erase" if erase else "delete", {})
+    try:
+        _repair(settings, kind, key, call_id, "erase" if erase else "delete", {})
+    except RefusedError as refusal:
+        if refusal.code != BACKLOG:
+            raise
+        _cancel_in_batches(settings, kind, key, "")
+        try:
+            _repair(settings, kind, key, call_id, "erase", {})
+        except RefusedError as second:
+            if second.code != NOT_FOUND:  # it may have had nothing but that backlog
+                raise
     _report(settings, {}, f"{kind} {key} is {'erased' if erase else 'deleted'}")
 
 
@@ -213,6 +231,23 @@ def cancel_reminder(
     """Repair: delete the reminder or tell that `reminders` lists as NAME."""
     _repair(settings, kind, key, call_id, "cancel-reminder", {"name": name})
     _report(settings, {}, f"{name} is cancelled")
+
+
+@entities.command()
+@click.argument("kind")
+@click.argument("key")
+@click.argument("name", required=False)
+@app_options
+def cancel_tells(settings: Settings, kind: str, key: str, name: str | None) -> None:
+    """Repair: delete the tells that wait for an entity; with NAME, those of that tell's sender.
+
+    It works in batches, so a backlog may have any size. If you interrupt it, the remaining tells
+    run after a minute. JSON: {cancelled}.
+    """
+    if name == "":  # such as an unset variable of the shell
+        raise UsageError("NAME is empty", hint="Leave it out to cancel the tells of all senders.")
+    count = _cancel_in_batches(settings, kind, key, name or ALL_TELLS)
+    _report(settings, {"cancelled": count}, f"cancelled tells: {count:,}")
 
 
 @entities.command()
@@ -271,6 +306,15 @@ def _repair(
     return _once(settings, key, payload, call_id)
 
 
+def _cancel_in_batches(settings: Settings, kind: str, key: str, name: str) -> int:
+    """Cancel a backlog, and return its size."""
+    count, more = 0, True
+    while more:
+        batch = _repair(settings, kind, key, None, "cancel-tells", {"name": name})
+        count, more = count + batch["cancelled"], batch["more"]
+    return count
+
+
 def _current_version(app: AppConnection, settings: Settings, kind: str) -> int:
     """Return the version of a kind in a worker's code, or 0 if that lacks the kind."""
     kinds = inspect(app, settings, "kinds", "kinds")
@@ -286,12 +330,13 @@ def _report(settings: Settings, result: object, text: str) -> None:
 
 def _once(settings: Settings, key: str, payload: dict[str, Any], call_id: str | None) -> Any:
     """Send a call under an id and return its result. If its outcome is unknown, name the id."""
-    name = call_id or os.urandom(12).hex()
+    name = call_id or random_call_id()
     with settings.app() as app:
         try:
             return ask(app, settings, key, {**payload, "id": name})
         except CliError as error:
-            repeat = f"Repeat it with --id {name}, so that it cannot run twice."
+            when = "" if call_id else " within five minutes"
+            repeat = f"Repeat it{when} with --id {shlex.quote(name)}, so that it cannot run twice."
             error.hint = error.hint or (repeat if error.is_unknown else "")
             raise
 
@@ -329,11 +374,12 @@ def _first(rows: Iterator[Any], limit: int) -> Iterator[Any]:
 
 def _reminder_cells(row: dict[str, Any]) -> tuple[object, ...]:
     repeats = f"every {row['every_ms'] / 1000:g} s" if row["every_ms"] else "-"
+    at = datetime.fromtimestamp(row["at_ms"] / 1000, UTC).isoformat(timespec="seconds")
     return (
         row["key"],
         row["name"],
         signature(row["method"], row["args"], row["kwargs"]),
-        datetime.fromtimestamp(row["at_ms"] / 1000, UTC).isoformat(timespec="seconds"),
+        f"blocked, sent {at}" if row.get("blocked") else at,
         f"{row['cron']} {row['timezone']}" if row["cron"] else repeats,
         row["failures"],
         row.get("error") or "-",

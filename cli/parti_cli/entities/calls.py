@@ -28,6 +28,8 @@ _OLDER_WORKER = ("not 'inspect'", "unknown field `log`", f"has no method '{REPAI
 class RefusedError(CliError):
     """A worker has refused a call, and would refuse a repeat."""
 
+    code = ""  # classifies the cause
+
 
 def ask(app: AppConnection, settings: Settings, key: str, payload: object) -> Any:
     """Send a call until it is answered, and return its result."""
@@ -64,7 +66,9 @@ def ask(app: AppConnection, settings: Settings, key: str, payload: object) -> An
     if failure is not None:
         raise CliError(f"not executed: {failure.message}")
     hint = "Update the workers." if any(x in answer["refused"] for x in _OLDER_WORKER) else ""
-    raise RefusedError(f"refused: {answer['refused']}", hint=hint)
+    refused = RefusedError(f"refused: {answer['refused']}", hint=hint)
+    refused.code = answer.get("code", "")
+    raise refused
 
 
 def _decoded(payload: bytes) -> dict[str, Any]:

@@ -1919,6 +1919,9 @@ type EntityCounts struct {
 	ReceiptBytes   uint64            `protobuf:"varint,10,opt,name=receipt_bytes,json=receiptBytes,proto3" json:"receipt_bytes,omitempty"`
 	DueLateSeconds uint64            `protobuf:"varint,23,opt,name=due_late_seconds,json=dueLateSeconds,proto3" json:"due_late_seconds,omitempty"`
 	DueFailing     map[string]uint64 `protobuf:"bytes,24,rep,name=due_failing,json=dueFailing,proto3" json:"due_failing,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // reminders and tells that keep failing, by kind
+	// Pairs of sender and receiver whose tells wait behind an earlier one, by the receiver's kind.
+	BlockedSenders map[string]uint64 `protobuf:"bytes,50,rep,name=blocked_senders,json=blockedSenders,proto3" json:"blocked_senders,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	BlockedSeconds uint64            `protobuf:"varint,51,opt,name=blocked_seconds,json=blockedSeconds,proto3" json:"blocked_seconds,omitempty"` // the longest that one tell has blocked such a pair
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2070,6 +2073,20 @@ func (x *EntityCounts) GetDueFailing() map[string]uint64 {
 		return x.DueFailing
 	}
 	return nil
+}
+
+func (x *EntityCounts) GetBlockedSenders() map[string]uint64 {
+	if x != nil {
+		return x.BlockedSenders
+	}
+	return nil
+}
+
+func (x *EntityCounts) GetBlockedSeconds() uint64 {
+	if x != nil {
+		return x.BlockedSeconds
+	}
+	return 0
 }
 
 // A part of the bytes that one owner leaves for the next. Pieces are sent in order, and should have
@@ -3358,7 +3375,7 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\tconnected\x18\x04 \x03(\v2#.parti.v1.FeedCounts.ConnectedEntryR\tconnected\x1a<\n" +
 	"\x0eConnectedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\x8c\x05\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\xcd\x06\n" +
 	"\fEntityCounts\x12\x14\n" +
 	"\x05turns\x18\x01 \x01(\x04R\x05turns\x12\x18\n" +
 	"\acommits\x18\x02 \x01(\x04R\acommits\x12\x18\n" +
@@ -3379,8 +3396,13 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	" \x01(\x04R\freceiptBytes\x12(\n" +
 	"\x10due_late_seconds\x18\x17 \x01(\x04R\x0edueLateSeconds\x12G\n" +
 	"\vdue_failing\x18\x18 \x03(\v2&.parti.v1.EntityCounts.DueFailingEntryR\n" +
-	"dueFailing\x1a=\n" +
+	"dueFailing\x12S\n" +
+	"\x0fblocked_senders\x182 \x03(\v2*.parti.v1.EntityCounts.BlockedSendersEntryR\x0eblockedSenders\x12'\n" +
+	"\x0fblocked_seconds\x183 \x01(\x04R\x0eblockedSeconds\x1a=\n" +
 	"\x0fDueFailingEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aA\n" +
+	"\x13BlockedSendersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x8c\x01\n" +
 	"\vMemoryPiece\x12\x1c\n" +
@@ -3510,7 +3532,7 @@ func file_parti_v1_app_proto_rawDescGZIP() []byte {
 }
 
 var file_parti_v1_app_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_parti_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_parti_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_parti_v1_app_proto_goTypes = []any{
 	(Phase)(0),                    // 0: parti.v1.Phase
 	(*ReportDatabaseRequest)(nil), // 1: parti.v1.ReportDatabaseRequest
@@ -3563,16 +3585,17 @@ var file_parti_v1_app_proto_goTypes = []any{
 	nil,                           // 48: parti.v1.WorkerInfo.FailingItemsEntry
 	nil,                           // 49: parti.v1.FeedCounts.ConnectedEntry
 	nil,                           // 50: parti.v1.EntityCounts.DueFailingEntry
-	nil,                           // 51: parti.v1.Hello.EntityVersionsEntry
-	(*ItemError)(nil),             // 52: parti.v1.ItemError
-	(Reason)(0),                   // 53: parti.v1.Reason
+	nil,                           // 51: parti.v1.EntityCounts.BlockedSendersEntry
+	nil,                           // 52: parti.v1.Hello.EntityVersionsEntry
+	(*ItemError)(nil),             // 53: parti.v1.ItemError
+	(Reason)(0),                   // 54: parti.v1.Reason
 }
 var file_parti_v1_app_proto_depIdxs = []int32{
 	5,  // 0: parti.v1.ReportItemsRequest.failing:type_name -> parti.v1.FailingItems
 	45, // 1: parti.v1.Headers.values:type_name -> parti.v1.Headers.ValuesEntry
 	6,  // 2: parti.v1.SendRequest.headers:type_name -> parti.v1.Headers
 	10, // 3: parti.v1.SendFrame.streams:type_name -> parti.v1.Streams
-	52, // 4: parti.v1.ResultFrame.errors:type_name -> parti.v1.ItemError
+	53, // 4: parti.v1.ResultFrame.errors:type_name -> parti.v1.ItemError
 	25, // 5: parti.v1.ResultFrame.welcome:type_name -> parti.v1.Welcome
 	11, // 6: parti.v1.ResultFrame.chunks:type_name -> parti.v1.Chunks
 	16, // 7: parti.v1.LocateReply.partition:type_name -> parti.v1.PartitionState
@@ -3594,48 +3617,49 @@ var file_parti_v1_app_proto_depIdxs = []int32{
 	27, // 23: parti.v1.WorkerFrame.health:type_name -> parti.v1.HealthReport
 	49, // 24: parti.v1.FeedCounts.connected:type_name -> parti.v1.FeedCounts.ConnectedEntry
 	50, // 25: parti.v1.EntityCounts.due_failing:type_name -> parti.v1.EntityCounts.DueFailingEntry
-	22, // 26: parti.v1.Hello.item_sets:type_name -> parti.v1.ItemSets
-	51, // 27: parti.v1.Hello.entity_versions:type_name -> parti.v1.Hello.EntityVersionsEntry
-	52, // 28: parti.v1.Results.errors:type_name -> parti.v1.ItemError
-	11, // 29: parti.v1.Results.chunks:type_name -> parti.v1.Chunks
-	25, // 30: parti.v1.SidecarFrame.welcome:type_name -> parti.v1.Welcome
-	39, // 31: parti.v1.SidecarFrame.lease:type_name -> parti.v1.Lease
-	40, // 32: parti.v1.SidecarFrame.assign:type_name -> parti.v1.Assign
-	44, // 33: parti.v1.SidecarFrame.deliver:type_name -> parti.v1.Deliver
-	43, // 34: parti.v1.SidecarFrame.cancel:type_name -> parti.v1.Cancel
-	42, // 35: parti.v1.SidecarFrame.revoke:type_name -> parti.v1.Revoke
-	53, // 36: parti.v1.SidecarFrame.closed_reason:type_name -> parti.v1.Reason
-	30, // 37: parti.v1.SidecarFrame.memory:type_name -> parti.v1.MemoryPiece
-	31, // 38: parti.v1.SidecarFrame.prepare:type_name -> parti.v1.Prepare
-	41, // 39: parti.v1.Assign.ancestors:type_name -> parti.v1.Ancestor
-	10, // 40: parti.v1.Deliver.streams:type_name -> parti.v1.Streams
-	21, // 41: parti.v1.ListWorkersReply.WorkersEntry.value:type_name -> parti.v1.WorkerInfo
-	5,  // 42: parti.v1.WorkerInfo.FailingItemsEntry.value:type_name -> parti.v1.FailingItems
-	7,  // 43: parti.v1.Router.Send:input_type -> parti.v1.SendRequest
-	7,  // 44: parti.v1.Router.Stream:input_type -> parti.v1.SendRequest
-	12, // 45: parti.v1.Router.SendStream:input_type -> parti.v1.SendFrame
-	14, // 46: parti.v1.Router.Locate:input_type -> parti.v1.LocateRequest
-	17, // 47: parti.v1.Router.WatchTable:input_type -> parti.v1.WatchTableRequest
-	23, // 48: parti.v1.Router.StreamAddress:input_type -> parti.v1.StreamAddressRequest
-	19, // 49: parti.v1.Router.ListWorkers:input_type -> parti.v1.ListWorkersRequest
-	26, // 50: parti.v1.Worker.Attach:input_type -> parti.v1.WorkerFrame
-	1,  // 51: parti.v1.Worker.ReportDatabase:input_type -> parti.v1.ReportDatabaseRequest
-	3,  // 52: parti.v1.Worker.ReportItems:input_type -> parti.v1.ReportItemsRequest
-	8,  // 53: parti.v1.Router.Send:output_type -> parti.v1.SendReply
-	9,  // 54: parti.v1.Router.Stream:output_type -> parti.v1.Chunk
-	13, // 55: parti.v1.Router.SendStream:output_type -> parti.v1.ResultFrame
-	15, // 56: parti.v1.Router.Locate:output_type -> parti.v1.LocateReply
-	18, // 57: parti.v1.Router.WatchTable:output_type -> parti.v1.TableEvent
-	24, // 58: parti.v1.Router.StreamAddress:output_type -> parti.v1.StreamAddressReply
-	20, // 59: parti.v1.Router.ListWorkers:output_type -> parti.v1.ListWorkersReply
-	38, // 60: parti.v1.Worker.Attach:output_type -> parti.v1.SidecarFrame
-	2,  // 61: parti.v1.Worker.ReportDatabase:output_type -> parti.v1.ReportDatabaseReply
-	4,  // 62: parti.v1.Worker.ReportItems:output_type -> parti.v1.ReportItemsReply
-	53, // [53:63] is the sub-list for method output_type
-	43, // [43:53] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	51, // 26: parti.v1.EntityCounts.blocked_senders:type_name -> parti.v1.EntityCounts.BlockedSendersEntry
+	22, // 27: parti.v1.Hello.item_sets:type_name -> parti.v1.ItemSets
+	52, // 28: parti.v1.Hello.entity_versions:type_name -> parti.v1.Hello.EntityVersionsEntry
+	53, // 29: parti.v1.Results.errors:type_name -> parti.v1.ItemError
+	11, // 30: parti.v1.Results.chunks:type_name -> parti.v1.Chunks
+	25, // 31: parti.v1.SidecarFrame.welcome:type_name -> parti.v1.Welcome
+	39, // 32: parti.v1.SidecarFrame.lease:type_name -> parti.v1.Lease
+	40, // 33: parti.v1.SidecarFrame.assign:type_name -> parti.v1.Assign
+	44, // 34: parti.v1.SidecarFrame.deliver:type_name -> parti.v1.Deliver
+	43, // 35: parti.v1.SidecarFrame.cancel:type_name -> parti.v1.Cancel
+	42, // 36: parti.v1.SidecarFrame.revoke:type_name -> parti.v1.Revoke
+	54, // 37: parti.v1.SidecarFrame.closed_reason:type_name -> parti.v1.Reason
+	30, // 38: parti.v1.SidecarFrame.memory:type_name -> parti.v1.MemoryPiece
+	31, // 39: parti.v1.SidecarFrame.prepare:type_name -> parti.v1.Prepare
+	41, // 40: parti.v1.Assign.ancestors:type_name -> parti.v1.Ancestor
+	10, // 41: parti.v1.Deliver.streams:type_name -> parti.v1.Streams
+	21, // 42: parti.v1.ListWorkersReply.WorkersEntry.value:type_name -> parti.v1.WorkerInfo
+	5,  // 43: parti.v1.WorkerInfo.FailingItemsEntry.value:type_name -> parti.v1.FailingItems
+	7,  // 44: parti.v1.Router.Send:input_type -> parti.v1.SendRequest
+	7,  // 45: parti.v1.Router.Stream:input_type -> parti.v1.SendRequest
+	12, // 46: parti.v1.Router.SendStream:input_type -> parti.v1.SendFrame
+	14, // 47: parti.v1.Router.Locate:input_type -> parti.v1.LocateRequest
+	17, // 48: parti.v1.Router.WatchTable:input_type -> parti.v1.WatchTableRequest
+	23, // 49: parti.v1.Router.StreamAddress:input_type -> parti.v1.StreamAddressRequest
+	19, // 50: parti.v1.Router.ListWorkers:input_type -> parti.v1.ListWorkersRequest
+	26, // 51: parti.v1.Worker.Attach:input_type -> parti.v1.WorkerFrame
+	1,  // 52: parti.v1.Worker.ReportDatabase:input_type -> parti.v1.ReportDatabaseRequest
+	3,  // 53: parti.v1.Worker.ReportItems:input_type -> parti.v1.ReportItemsRequest
+	8,  // 54: parti.v1.Router.Send:output_type -> parti.v1.SendReply
+	9,  // 55: parti.v1.Router.Stream:output_type -> parti.v1.Chunk
+	13, // 56: parti.v1.Router.SendStream:output_type -> parti.v1.ResultFrame
+	15, // 57: parti.v1.Router.Locate:output_type -> parti.v1.LocateReply
+	18, // 58: parti.v1.Router.WatchTable:output_type -> parti.v1.TableEvent
+	24, // 59: parti.v1.Router.StreamAddress:output_type -> parti.v1.StreamAddressReply
+	20, // 60: parti.v1.Router.ListWorkers:output_type -> parti.v1.ListWorkersReply
+	38, // 61: parti.v1.Worker.Attach:output_type -> parti.v1.SidecarFrame
+	2,  // 62: parti.v1.Worker.ReportDatabase:output_type -> parti.v1.ReportDatabaseReply
+	4,  // 63: parti.v1.Worker.ReportItems:output_type -> parti.v1.ReportItemsReply
+	54, // [54:64] is the sub-list for method output_type
+	44, // [44:54] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_parti_v1_app_proto_init() }
@@ -3652,7 +3676,7 @@ func file_parti_v1_app_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_parti_v1_app_proto_rawDesc), len(file_parti_v1_app_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   51,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

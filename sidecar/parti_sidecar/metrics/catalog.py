@@ -599,6 +599,17 @@ ENTITIES = (
         "How overdue the oldest reminder or tell is that runs or waits at the worker.",
         _reported("due_late_seconds"),
     ),
+    gauge(
+        "parti_entity_blocked_senders",
+        "Pairs of a sender and an entity of this kind whose tells wait behind an earlier one.",
+        of_process_by(lambda sources: by_name(sources.entities.blocked_senders)),
+        "kind",
+    ),
+    gauge(
+        "parti_entity_blocked_seconds",
+        "The longest time for which one tell has held back later ones at the worker.",
+        _reported("blocked_seconds"),
+    ),
     gauge("parti_entity_awake", "Entities in the worker's memory.", _reported("awake")),
     gauge(
         "parti_entity_receipt_bytes",

@@ -21,6 +21,7 @@ class EntityMeter:
     def __init__(self) -> None:
         self.counts: dict[str, int] = {}  # by field of `EntityCounts`; empty until the first report
         self.due_failing: dict[str, int] = {}  # reminders and tells that keep failing, by kind
+        self.blocked_senders: dict[str, int] = {}  # by the kind of their receiver
         self.versions: dict[str, int] = {}  # by kind; 0 if the worker is too old to tell
         self._database_report = ("", 0.0)  # the problem, and the time at which it expires
 
@@ -38,6 +39,7 @@ class EntityMeter:
     def counts_reported(self, counts: app_pb2.EntityCounts) -> None:
         """Add the increases of an entity worker's counters, and replace its gauges."""
         self.due_failing = dict(counts.due_failing)
+        self.blocked_senders = dict(counts.blocked_senders)
         self.versions = self.versions or dict.fromkeys(self.due_failing, 0)
         for name in ENTITY_NUMBERS:
             before = 0 if name in ENTITY_GAUGES else self.counts.get(name, 0)

@@ -18,13 +18,9 @@ def with_servers(test):
     return pytest.mark.process(pytest.mark.external(test))
 
 
-async def install_routines_of_0_8(url, *, replaceable=True):
-    """Install them. Another comment hides their age, as if the worker's role could not act."""
-    sql = released_text(RELEASES["0.8.0"], _ROUTINES)
-    await execute(url, sql if replaceable else sql.replace("'routines of parti 0.5'", "'kept'"))
+async def install_routines_of_0_8(url):
+    await execute(url, released_text(RELEASES["0.8.0"], _ROUTINES))
 
 
-async def install_routines_of_0_9(url, *, replaceable=True):
-    """Like `install_routines_of_0_8`, for the next release."""
-    sql = released_text(RELEASES["0.9.0"], _ROUTINES)
-    await execute(url, sql if replaceable else sql.replace("'routines of parti 0.9'", "'kept'"))
+async def install_routines_of_0_9(url):
+    await execute(url, released_text(RELEASES["0.9.0"], _ROUTINES))

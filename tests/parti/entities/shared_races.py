@@ -27,7 +27,7 @@ async def fence_owner(store: Tapped, key: str) -> None:
 
 
 async def test_an_id_outlives_its_deadline_and_its_owner(box: Sandbox) -> None:
-    named = box.entity(Log, "a", call_id="order-1", timeout=30)
+    named = box.entity(Log, "a", call_id="~random-1", timeout=30)
     assert await named.add() == 1
     await box.advance(290)
     assert await named.add() == 1

@@ -16,7 +16,7 @@ from tests.parti.entities.table_helpers import command
 from tests.parti_host.inspection_helpers import run
 
 KEY, ADDRESS = "customer-4711", "7 Made-up Street"
-# The manual's time: the timeout of the calls, `remember_calls`, and 65 seconds.
+# The manual's time: the timeout of the calls, five minutes, and 65 seconds.
 DOCUMENTED_S = 60 + 300 + 65
 
 
@@ -140,5 +140,4 @@ async def test_an_impossible_erasure_changes_nothing(box, store, monkeypatch, wh
         monkeypatch.setattr(limits, "ERASED_DUE_MAX", 2)
         with pytest.raises(parti.HandlerFailed, match=why):
             await person.forget()
-        assert why in (await run(box, "delete", "Person", KEY, "--erase")).stderr
     assert (await person.read(), await waiting(store)) == (ADDRESS, ["0", "1", "2"])

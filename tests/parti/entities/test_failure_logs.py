@@ -9,7 +9,6 @@ import json
 import logging
 import traceback
 import types
-from collections import Counter
 
 import pytest
 
@@ -19,7 +18,6 @@ from parti._items.runs import Item, Job
 from parti._runtime import failure_logs
 from parti.entities import _limits as limits
 from parti.entities.testing import Sandbox
-from tests.support.waiting import until
 
 REQUEST = contextvars.ContextVar("request", default="")
 BUGS = {"frequent": ValueError, "type": KeyError, "line": ValueError}
@@ -177,37 +175,14 @@ def test_bugs_that_differ_only_deep_in_the_stack_are_each_logged(clock, layers, 
     assert allowed == [True, True, False, False]
 
 
-async def test_each_dropped_tell_and_reminder_is_counted_and_named(caplog, errors):
-    async with Sandbox(Order) as box:
+@pytest.mark.parametrize("interceptors", [[], [nothing]])
+async def test_an_entity_error_of_a_tell_or_reminder_is_logged_as_an_error(
+    caplog, errors, interceptors
+):
+    async with Sandbox(Order, interceptors=interceptors) as box:
         await box.entity(Order, "a").send_declines(20)
+        await box.advance()
+        assert box.worker.entity_counts.due_failures == 20
         await box.advance(1)
-        assert box.worker.entity_counts.due_failures == 21
-    said = "the reminder or tell Order.{} of {!r} failed and is dropped: DeclinedError: {}"
-    wanted = [said.format("decline", f"k{n}", r"no\x1b[2J money") for n in range(20)]
-    assert Counter(caplog.messages) == Counter([*wanted, said.format("expire", "a", "late")])
-    assert (errors, "secret" in caplog.text) == ([], False)
-
-
-@pytest.mark.parametrize("end", ["interval", "stop"])
-async def test_only_a_flood_of_dropped_tells_is_summarized(end, caplog, monkeypatch):
-    monkeypatch.setattr(limits, "DROPPED_LOGGED_MAX", 3)
-    monkeypatch.setattr(limits, "LOG_EVERY_S", 3600)
-    summary = "7 more reminders or tells Order.decline failed and are dropped"
-    loop, timers = asyncio.get_running_loop(), []
-    call_later = loop.call_later
-
-    def noting(delay, callback, *args, **more):
-        timers.extend([callback] * (delay == 3600))
-        return call_later(delay, callback, *args, **more)
-
-    monkeypatch.setattr(loop, "call_later", noting)
-    async with Sandbox(Order) as box:
-        await box.entity(Order, "a").send_declines(10)
-        await box.advance(1)
-        assert [caplog.text.count(f"Order.{x} of") for x in ("decline", "expire")] == [3, 1]
-        if end == "interval":
-            timers.pop()()
-            assert summary in caplog.messages
-            await box.entity(Order, "a").send_declines(1)
-            await until(lambda: caplog.text.count("Order.decline of") == 4)
-    assert caplog.messages.count(summary) == 1
+    assert [kind for kind, _ in errors] == [DeclinedError] * 2
+    assert "secret" not in caplog.text

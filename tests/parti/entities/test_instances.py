@@ -255,15 +255,15 @@ async def test_a_failure_that_a_turn_or_task_handles_is_not_logged(box, caplog):
     assert "made-up" not in caplog.text
 
 
-async def test_an_id_reused_with_other_arguments_is_logged_and_counted(box, caplog):
+async def test_an_id_reused_with_other_arguments_is_refused_and_counted(box):
     named = box.entity(Log, "a", call_id="order-7")
     assert [await named.add(), await named.add(line="x")] == [1, 1]
     await box.client.send(key="a", payload='{"call": "Log.add", "args": ["x"], "id": "order-7"}')
     assert box.worker.entity_counts.reused_ids == 0
     await box.restart()
-    assert await named.add("other") == 1
+    with pytest.raises(parti.NotExecuted, match="'order-7'"):
+        await named.add("other")
     assert box.worker.entity_counts.reused_ids == 1
-    assert "'order-7'" in caplog.text
 
 
 class Gatherer(Log):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from asyncio import current_task, ensure_future, sleep
+from asyncio import all_tasks, current_task, ensure_future, sleep
 
 import pytest
 
@@ -25,10 +25,10 @@ class Report(Log):
             self.tell(Report.add_slowly, self.key, gate)
 
     async def cancel_once(self) -> None:
-        """Cancel the turn's own task, as the timeout of an abandoned generator does."""
+        """Cancel the task of the scheduler's message, as its deadline does."""
         if not GATES["cancelled"].reached.is_set():
             GATES["cancelled"].reached.set()
-            current_task().cancel()
+            next(x for x in all_tasks() if x._fut_waiter is current_task()).cancel()
             await sleep(0)
         await self.add("second")
         GATES["second"].reached.set()

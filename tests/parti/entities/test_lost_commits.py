@@ -13,9 +13,7 @@ from parti.entities.stores import Fence, Write
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from tests.parti.entities.databases import (
-    install_routines_of_0_8,
     on_both,
-    on_postgres,
     with_servers,
 )
 from tests.parti.entities.tapped import execute
@@ -238,15 +236,6 @@ async def test_counting_the_attempt_of_a_lost_tell_does_not_store_it_again(url, 
         gate.open.set()
         await until(lambda: box.worker.entity_counts.fenced)
         assert (await tells_in(store), CREDITS.runs) == ([], 1)
-
-
-@on_postgres
-async def test_the_routines_of_0_8_ignore_the_check_of_a_tell(bank, url, store):
-    await install_routines_of_0_8(url, replaceable=False)
-    CREDITS.end_with(100)
-    await bank.advance()
-    assert await bank.entity(Account, RECEIVER).read() == 100
-    assert await tells_in(store) == []
 
 
 async def test_a_tell_that_a_wrapping_store_has_renamed_is_not_checked():

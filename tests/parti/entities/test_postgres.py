@@ -155,16 +155,22 @@ async def test_a_commit_reads_only_the_fences_of_its_own_partitions(postgres, ol
     assert set(scans) == {"1"}
 
 
-async def test_older_routines_still_serve_a_role_that_may_not_replace_them(postgres, caplog):
+async def test_a_role_that_may_not_update_the_schema_starts_once_the_file_has_run(postgres):
     url = postgres.fresh_url()
-    schema = url.rpartition("=")[2]
+    schema, restricted = url.rpartition("=")[2], url.replace("parti@", "tenant@")
     await owner_of(url)
     await as_in_release_0_4(url)
+    await execute(url, "DROP TABLE parti_call, parti_serial")
     postgres.sql(f"CREATE ROLE tenant LOGIN; GRANT USAGE ON SCHEMA {schema} TO tenant")
     postgres.sql(f"GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO tenant")
-    async with opened(url.replace("parti@", "tenant@")) as store:
-        assert await store.commit([WRITE]) == {FENCE.token}
-    assert "run postgres_routines.sql" in caplog.text
+    with pytest.raises(PermissionError, match=r"postgres_routines\.sql.*grants"):
+        await owner_of(restricted)
+    sql = (resources.files("parti.entities.stores") / "postgres_routines.sql").read_text()
+    await execute(url, sql)
+    async with opened(restricted) as store:
+        write = Write(FENCE, calls={b"x" * 32: (9, b"digest", b"answer")})
+        assert (await store.commit([write]), await store.begin()) == ({FENCE.token}, 1)
+        await store.prune(10)
 
 
 async def test_replacing_older_routines_changes_no_row(postgres):

@@ -49,21 +49,19 @@ async def test_missed_ticks_run_once_and_the_schedule_stays() -> None:
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize(
-    ("failure", "failures", "runs"), [("bug", 2, 1), ("cancelled", 2, 1), ("declared", 1, 0)]
-)
-async def test_only_an_undeclared_error_is_retried(failure: str, failures: int, runs: int) -> None:
+@pytest.mark.parametrize("failure", ["bug", "cancelled", "declared"])
+async def test_a_tick_that_raises_is_retried(failure: str) -> None:
     async with Sandbox(Ticker) as box:
         ticker = box.entity(Ticker, "a")
         await ticker.begin(failure)
         for span in (60, 1, 1):
             await box.advance(span)
-        assert box.worker.entity_counts.due_failures == failures
+        assert box.worker.entity_counts.due_failures == 2
         await ticker.repair()
         await box.advance(1)
-        assert len(await ticker.read()) == runs
+        assert len(await ticker.read()) == 1
         await box.advance(57)
-        assert len(await ticker.read()) == runs + 1
+        assert len(await ticker.read()) == 2
 
 
 @pytest.mark.slow

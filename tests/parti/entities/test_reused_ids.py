@@ -61,12 +61,12 @@ async def test_the_route_refuses_a_shared_calls_id_with_other_arguments_also_aft
         await box.restart()
 
 
-async def test_the_sdk_keeps_its_answer_and_the_worker_logs_the_reuse(
-    box: Sandbox, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_the_sdk_gets_a_conflict_too(box: Sandbox) -> None:
     lot = box.entity(Lot, "vase", call_id="7")
-    assert await lot.place("ann") == await lot.place("bob") == ["ann"]
-    assert "call_id '7' of Lot.place for 'vase' was reused" in caplog.text
+    assert await lot.place("ann") == ["ann"]
+    with pytest.raises(parti.NotExecuted, match=r"'7' of Lot\.place") as refusal:
+        await lot.place("bob")
+    assert refusal.value.reason is parti.Reason.CONFLICT
 
 
 async def test_a_method_that_only_reads_may_reuse_an_id_and_writes_nothing(box: Sandbox) -> None:

@@ -37,10 +37,10 @@ class Script(parti.Entity):
     async def forever(self, after: float) -> None:
         self.remind(Script.forever, after, after=after)
 
-    async def decline(self, *, later: bool) -> None:
+    async def pause(self, *, later: bool) -> None:
         if not later:
-            raise parti.EntityError
-        self.tell(Script.decline, self.key, later=False)
+            raise parti.RetryAfter(100)
+        self.tell(Script.pause, self.key, later=False)
 
 
 def program(rng, depth):
@@ -87,7 +87,7 @@ async def test_it_includes_its_last_millisecond_and_no_later_one(box):
 @pytest.mark.slow
 async def test_only_work_that_still_fails_at_the_end_raises(box):
     await box.entity(Script, "a").run("", [("tell", "b", [], 10)])
-    await box.entity(Script, "a").decline(later=True)
+    await box.entity(Script, "c").pause(later=True)
     for span in (0, 5):
         with pytest.raises(RuntimeError, match=r"Script.run of 'b' \(ConnectionError: the bank"):
             await box.run_for(span)

@@ -173,14 +173,14 @@ def test_subscriptions_that_fail(app):
 
 
 @pytest.mark.parametrize("verb", ["tell", "remind"])
-def test_an_entity_error_drops_a_tell_or_reminder_and_another_error_postpones_it(app, verb):
-    ending_first = sorted(rules_for(app), key=lambda rule: rule.outer not in {"ok", "No"})
+def test_every_error_postpones_a_tell_or_reminder(app, verb):
+    ending_first = sorted(rules_for(app), key=lambda rule: rule.outer != "ok")
     keys = {rule: new_key(rule.how) for rule in ending_first}
     for rule, key in keys.items():
         assert app.call("add", key, f"{verb} {rule.then}") == 1
     sender = notes("add", RULES[0]) if verb == "remind" else []
     for rule, key in reversed(keys.items()):  # by then, the others would have run again too
-        is_retried = rule.outer not in {"ok", "No"}
+        is_retried = rule.outer != "ok"
         wanted = sender + notes("add", rule, due=True) * (1 + is_retried)
         count, seen = app.read(key + "!" * (verb == "tell"), len(wanted))
         assert (seen[: len(wanted)] if is_retried else seen) == wanted, rule

@@ -12,7 +12,7 @@ from parti._serving.handler import GiveBack
 from parti._transport.calls import resolve_address
 from parti.entities import _limits as entity_limits
 from parti.entities._model.activity import SharedCall, Turn
-from parti.entities._model.answers import EncodedError, answer
+from parti.entities._model.answers import EncodedError, RetryAfter, answer
 from parti.entities._model.cron import Cron
 from parti.entities._model.entity import Entity
 from parti.entities._model.json_forms import (
@@ -63,6 +63,7 @@ __all__ = [
     "Plan",
     "ReadTooLargeError",
     "RefusedError",
+    "RetryAfter",
     "Saved",
     "SharedCall",
     "Store",

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 from functools import lru_cache
 from typing import Final
 from urllib.parse import unquote
@@ -12,7 +11,7 @@ import msgspec
 from msgspec import Raw
 
 from parti_common.clocks import wall_clock_unix_ms
-from parti_common.formats.entity_calls import CANCEL_SUFFIX, ROUTE_HEADER
+from parti_common.formats.entity_calls import CANCEL_SUFFIX, ROUTE_HEADER, random_call_id
 from parti_proto import app_pb2
 from parti_server.http import queries
 from parti_server.http.exchange import HttpRequest
@@ -79,7 +78,7 @@ def read_call(request: HttpRequest, *, stream: bool = False) -> EntityCall | Non
             refuse(Reason.INVALID_ARGUMENT, "missing id, which names the call to cancel")
     envelope = Envelope(
         title,
-        given_id or os.urandom(12).hex(),
+        given_id or random_call_id(),
         wall_clock_unix_ms() + timeout_ms,
         arguments if isinstance(arguments, list) else [],
         arguments if isinstance(arguments, dict) else {},

@@ -61,13 +61,6 @@ async def test_pages_agree_with_a_model(store):
     await compare_with_model(store)
 
 
-@on_postgres
-async def test_pages_agree_with_a_model_under_the_routines_of_0_9(store, url):
-    await store.keys("K")
-    await install_routines_of_0_9(url, replaceable=False)
-    await compare_with_model(store)
-
-
 def backlog():
     """Return ten rows of the entity `few`, and then 20,000 of the entity `many`."""
     keys = ["few"] * 10 + ["many"] * 20_000

@@ -13,7 +13,6 @@ from parti.entities._runtime.receipts import ROWS
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from tests.parti.entities.databases import (
-    install_routines_of_0_9,
     on_both,
     on_postgres,
     with_servers,
@@ -50,8 +49,8 @@ async def test_only_a_repeat_beyond_the_cache_makes_a_query(box, store, monkeypa
     assert box.worker.entity_counts.receipt_bytes <= 25_000 + 10 * 64
     assert await tills[-1].sell("x", 10_000) == answers[-1]
     assert not store.calls["read"]
-    assert await tills[0].sell("other arguments") == answers[0]
-    assert len(store.calls["read"]) == box.worker.entity_counts.reused_ids == 1
+    assert await tills[0].sell("x", 10_000) == answers[0]
+    assert len(store.calls["read"]) == 1
 
 
 @pytest.mark.parametrize("method", METHODS)
@@ -94,15 +93,16 @@ async def test_a_failed_read_is_an_unknown_outcome(box, store, method):
 
 
 async def test_an_id_does_not_expire_while_its_repeat_waits_for_the_database(box, store):
-    first = await attempt(box, "1")
+    name = "~random-1"
+    first = await attempt(box, name)
     await box.advance(325)
     store.hold_answer("read", lose=True).open.set()
-    assert "unknown" in await attempt(box, "1")
+    assert "unknown" in await attempt(box, name)
     await box.advance(25)
-    assert await attempt(box, "1") == first
+    assert await attempt(box, name) == first
     await box.advance(60)
-    await attempt(box, "1")
-    assert await sold(box) == ["1", "1"]
+    await attempt(box, name)
+    assert await sold(box) == [name, name]
 
 
 @on_both
@@ -166,9 +166,9 @@ async def test_a_read_compares_its_arguments_without_a_query(box, store):
     await reader.read_other("b")
     await sale(box.client, "saved after the receipt")
     await box.move("a")
-    for key, reused in (("b", 0), ("c", 1)):
-        await reader.read_other(key)
-        assert box.worker.entity_counts.reused_ids == reused
+    await reader.read_other("b")
+    with pytest.raises(parti.NotExecuted, match="other arguments"):
+        await reader.read_other("c")
     assert not store.calls["read"]
 
 
@@ -301,7 +301,6 @@ async def test_a_role_that_may_not_replace_routines_leaves_answers_in_the_databa
     monkeypatch.setattr(limits, "RECEIPT_CACHE_BYTES_MAX", 0)
     role = url.rpartition("=")[2]
     await store.keys("Till")
-    await install_routines_of_0_9(url)
     await execute(
         url,
         f"""CREATE ROLE {role} LOGIN; GRANT USAGE ON SCHEMA {role} TO {role};

@@ -36,6 +36,7 @@ from parti_common.entities.attempts import (
 )
 from parti_common.entities.event_ids import Event, EventIds
 from parti_common.formats import trace_context
+from parti_common.formats.entity_calls import CONFLICT
 from parti_common.net.backoff import Backoff
 
 logger = logging.getLogger("parti.entities")
@@ -254,7 +255,8 @@ def _received(data: bytes) -> Received:
     if answer.ok:
         return Received(answer, msgpack)
     if answer.refused:
-        raise NotExecuted(answer.refused, Reason.INVALID_ARGUMENT)
+        reason = Reason.CONFLICT if answer.code == CONFLICT else Reason.INVALID_ARGUMENT
+        raise NotExecuted(answer.refused, reason)
     if failure := failure_in(answer.busy, answer.unknown):
         raise _InterruptedError(failure)
     return Received(answer, msgpack)

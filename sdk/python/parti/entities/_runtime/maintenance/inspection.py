@@ -21,6 +21,7 @@ from parti.entities._runtime.code import RefusedError, ServedKind, kind_named
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
 from parti.entities._runtime.logs import ENTRY_KIND, Row, load_entries
 from parti.entities.stores import Due, Saved
+from parti.entities.stores._lanes import FIRST_MS, PARKED_MS
 
 PAGE_ROWS: Final = 100
 PAGE_BYTES_MAX: Final = 768 << 10  # leaves room below the limit of an answer
@@ -163,7 +164,8 @@ def _reminder(row: Due) -> dict[str, object]:
         "method": plan.name,
         "args": [*map(shown, plan.args)],
         "kwargs": {name: shown(data) for name, data in plan.kwargs.items()},
-        "at_ms": row.at_ms,
+        "at_ms": row.at_ms if row.at_ms > FIRST_MS else plan.at_ms,
+        "blocked": row.at_ms == PARKED_MS,
         "every_ms": plan.every_ms or None,
         "cron": cron,
         "timezone": timezone,

@@ -1,0 +1,59 @@
+"""Finds the lanes whose tells are parked, for the metrics and to wake those without a leader.
+
+A worker of 0.14 or a statement by hand may delete a lane's first tell without waking the next. The
+search costs two index lookups per blocked lane, so it runs in the background and not in a move.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
+
+from parti.entities import _limits as limits
+from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.records import Holding
+from parti.entities.stores import Due
+
+
+async def survey_lanes(common: Common, held: Mapping[int, Holding]) -> None:
+    """Renew `Holding.blocked` where it is old. The next rescan finds the tells that were woken."""
+    now_ms = common.now_ms()
+    stale = [
+        x for x in held.values() if abs(now_ms - x.surveyed_ms) >= limits.BLOCKED_LANES_EVERY_MS
+    ]
+    with contextlib.suppress(DatabaseUnavailableError):  # which is logged, and the caller retries
+        heads = await _heads(common, {bucket for one in stale for bucket in one.own_buckets()})
+        for holding in stale:
+            rows = (row for bucket in holding.own_buckets() for row in heads[bucket])
+            holding.surveyed_ms, holding.blocked = (
+                now_ms,
+                {
+                    row.name: holding.blocked.get(row.name, (row.kind, now_ms))
+                    for row in rows
+                    if holding.holds(row.hash_high << 32 | row.hash_low)
+                },
+            )
+
+
+def blocked_senders(holdings: Iterable[Holding], now_ms: int) -> tuple[dict[str, int], int]:
+    """Return the blocked lanes by the receiver's kind, and the longest time behind one tell."""
+    heads = [head for holding in holdings for head in holding.blocked.values()]
+    since_ms = min((since_ms for _, since_ms in heads), default=now_ms)
+    return Counter(kind for kind, _ in heads), max(0, now_ms - since_ms)
+
+
+async def _heads(common: Common, buckets: set[int]) -> dict[int, list[Due]]:
+    """Return the first tell of each blocked lane, by bucket."""
+    heads, size = defaultdict[int, list[Due]](list), limits.BATCH_ITEMS_MAX
+    after = [(bucket, "") for bucket in buckets]
+    while after:
+        page, after = after[:size], after[size:]
+        rows = await common.ask(common.optional.blocked_lanes(page, size))
+        for row in rows:
+            heads[row.bucket].append(row)
+        full = (
+            bucket for bucket, count in Counter(x.bucket for x in rows).items() if count >= size
+        )
+        after += [(bucket, max(row.name for row in heads[bucket][-size:])) for bucket in full]
+    return heads

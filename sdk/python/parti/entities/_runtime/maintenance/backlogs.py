@@ -1,0 +1,42 @@
+"""Cancels an entity's waiting tells in batches, so that a backlog may have any size.
+
+A batch deletes from the front of a lane. If it ends inside one, its last tell stays as a postponed
+one that does nothing. So the rest waits for the next batch, or runs in order if none follows.
+"""
+
+from __future__ import annotations
+
+from contextlib import aclosing
+
+from parti.entities import _limits as limits
+from parti.entities._model.wire import PLANS
+from parti.entities._runtime.code import RefusedError
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.due.erasure import stored_rows
+from parti.entities._runtime.due.lanes import CANCELLED, cancelled
+from parti.entities._runtime.records import Effect
+from parti.entities.stores._lanes import lane_of
+from parti_common.formats.entity_calls import ALL_TELLS
+
+
+async def cancel_batch(common: Common, effect: Effect, name: str) -> dict[str, object]:
+    """Let an effect delete the next tells of the named one's sender; return how many, and whether
+    more remain. `ALL_TELLS` selects those of all senders, and "" also the reminders.
+    """
+    prefix = name if name in ("", ALL_TELLS) else lane_of(name)
+    if name and not prefix:
+        text = f"{name!r} is not a tell whose sender is known"
+        raise RefusedError(f"{text}: cancel it with cancel-reminder, or name no tell")
+    count, last, more = 0, None, False
+    async with aclosing(stored_rows(common, effect.cell, prefix)) as rows:
+        async for row in rows:
+            if more := len(effect.due) >= limits.CANCELLED_PER_COMMIT:
+                if last is not None and lane_of(last.name) == lane_of(row.name) != "":
+                    at_ms = common.now_ms() + limits.CANCELLED_PAUSE_MS
+                    effect.due[last[:3]] = cancelled(last, at_ms)
+                break
+            effect.due[row[:3]], last = None, row
+            count += PLANS.unpack(row.call).method != CANCELLED
+    effect.cell.edits += 1
+    effect.size_bytes += len(effect.due) * limits.ROW_BYTES
+    return {"cancelled": count, "more": more}

@@ -1,0 +1,51 @@
+"""Reads the lanes of tells in SQLite; `_lanes.py` describes their names."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Sequence
+from typing import Final
+
+from parti.entities.stores._interface import Due
+from parti.entities.stores._lanes import FIRST_MS
+
+# A column with the preceding stored tell of a row's lane, or "". It is NULL for any other row.
+BEFORE: Final = """CASE WHEN name GLOB '~~*' THEN coalesce((
+    SELECT e.name FROM parti_due AS e WHERE e.kind = parti_due.kind AND e.key = parti_due.key
+        AND e.name < parti_due.name AND e.name > CASE substr(parti_due.name, 41)
+            WHEN '000000000000' THEN substr(parti_due.name, 1, 18)
+            ELSE substr(parti_due.name, 1, 28) || substr(parti_due.name, 41) END
+    ORDER BY e.name DESC LIMIT 1), '') END"""
+_BLOCKED: Final = """
+WITH RECURSIVE lanes (place, count) AS (
+    SELECT (SELECT rowid FROM parti_due WHERE bucket = :bucket AND at_ms = 1
+        AND name > CASE :after WHEN '' THEN '' ELSE substr(:after, 1, 18) || '~' END
+        ORDER BY name LIMIT 1), 1
+    UNION ALL SELECT (SELECT rowid FROM parti_due WHERE bucket = :bucket AND at_ms = 1
+        AND name > substr(p.name, 1, 18) || '~' ORDER BY name LIMIT 1), count + 1
+    FROM lanes CROSS JOIN parti_due AS p ON p.rowid = place WHERE count < :limit)
+SELECT h.kind, h.key, h.name, h.at_ms, x'', h.bucket, h.hash_high, h.hash_low
+FROM lanes CROSS JOIN parti_due AS p ON p.rowid = place CROSS JOIN parti_due AS h ON h.rowid = (
+    SELECT rowid FROM parti_due WHERE kind = p.kind AND key = p.key
+        AND name >= substr(p.name, 1, 18) ORDER BY name LIMIT 1)
+"""
+_AT_TIME_0: Final = "SELECT kind, key, name FROM parti_due WHERE bucket = ? AND at_ms = 0"
+_WAKE: Final = """
+UPDATE parti_due SET at_ms = 2 WHERE kind = ? AND key = ? AND name = ? AND at_ms < 2
+"""
+
+
+def blocked_lanes(
+    database: sqlite3.Connection, after: Sequence[tuple[int, str]], limit: int
+) -> list[Due]:
+    """Return the first row of the next lanes that have parked tells.
+
+    Wake a first row that is parked itself, and the rows that 0.14 saved with the time 0.
+    """
+    heads: list[Due] = []
+    for bucket, name in after:
+        values = {"bucket": bucket, "after": name, "limit": limit}
+        heads.extend(map(Due._make, database.execute(_BLOCKED, values)))
+        database.executemany(_WAKE, database.execute(_AT_TIME_0, (bucket,)).fetchall())
+    database.executemany(_WAKE, [row[:3] for row in heads if row.at_ms < FIRST_MS])
+    return heads

@@ -1,0 +1,158 @@
+"""A chosen call id holds for a day, in the database and not in memory."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+import parti
+from parti.entities.stores import _kept_calls, postgres
+from parti.entities.testing import Sandbox
+from tests.parti.entities.databases import on_both
+from tests.parti.entities.tapped import Gate, select
+from tests.parti_host.inspection_helpers import run
+from tests.support.waiting import until
+
+HOUR_S = 3_600
+GATE: list[Gate] = []
+
+
+class Account(parti.Entity):
+    cents: int = 0
+
+    async def pay(self, cents: int) -> int:
+        self.cents += cents
+        if self.cents < 0:
+            raise parti.EntityError("overdrawn")
+        return self.cents
+
+    async def hold(self) -> None:
+        await GATE.pop().pass_through()
+
+    async def close(self, *, erase: bool) -> None:
+        self.erase_entity() if erase else self.delete_state()
+
+    @parti.shared
+    async def read(self) -> int:
+        return self.cents
+
+
+@pytest.fixture
+async def box(store, monkeypatch):
+    monkeypatch.setenv("PARTI_ENTITY_REPAIRS", "true")
+    async with Sandbox(Account, store=store, partitions=1) as sandbox:
+        yield sandbox
+
+
+def pay(box, call_id, cents=1, key="a"):
+    return box.entity(Account, key, call_id=call_id).pay(cents)
+
+
+async def rows_in(url):
+    return (await select(url, "SELECT count(*) FROM parti_call"))[0][0]
+
+
+@pytest.mark.slow_cases
+@on_both
+async def test_an_id_holds_for_a_day_with_its_result_or_error(box, url):
+    assert await pay(box, "1", 5) == 5
+    with pytest.raises(parti.EntityError):
+        await pay(box, "2", -7)
+    await pay(box, None, 10)
+    await box.restart(after=23 * HOUR_S)
+    assert box.worker.entity_counts.receipt_bytes == 0
+    assert await pay(box, "1", 5) == 5
+    with pytest.raises(parti.EntityError):
+        await pay(box, "2", -7)
+    with pytest.raises(parti.NotExecuted) as refusal:
+        await pay(box, "1", 6)
+    assert (refusal.value.reason, await rows_in(url)) == (parti.Reason.CONFLICT, 2)
+    await box.advance(2 * HOUR_S)
+    assert (await rows_in(url), await pay(box, "1", 6)) == (0, 21)
+
+
+@pytest.mark.parametrize(
+    ("call_id", "options"), [(None, {}), ("~random-1", {}), ("1", {"remember_calls": 300})]
+)
+async def test_other_ids_cost_no_lookup_and_no_row(store, call_id, options):
+    async with Sandbox(Account, store=store, **options) as box:
+        await pay(box, call_id)
+    assert not store.calls["kept"]
+    assert not [one.calls for (writes,) in store.calls["commit"] for one in writes if one.calls]
+
+
+async def test_a_release_that_adds_a_parameter_recognizes_earlier_calls(box):
+    class Newer(parti.Entity, name="Account"):
+        cents: int = 0
+
+        async def pay(self, cents: int, note: str = "", *, fee: int = 0) -> int:
+            raise AssertionError(cents, note, fee)
+
+    await pay(box, "1", 5)
+    await box.restart(Newer, after=HOUR_S)
+    account = box.entity(Newer, "a", call_id="1")
+    assert await account.pay(5) == await account.pay(cents=5, note="", fee=0) == 5
+    with pytest.raises(parti.NotExecuted, match="other arguments"):
+        await account.pay(5, fee=1)
+
+
+async def test_later_calls_and_reads_wait_behind_a_lookup(box, store):
+    account, gate = box.entity(Account, "a"), store.hold_call("kept")
+    calls = asyncio.gather(pay(box, "1", 1), account.pay(10), pay(box, "2", 100))
+    await gate.reached.wait()
+    read = asyncio.ensure_future(account.read())
+    await box.entity(Account, "other").pay(1)
+    assert not read.done()
+    gate.open.set()
+    assert await calls == [1, 11, 111]
+    await read
+
+
+@pytest.mark.parametrize("first_is", ["saved", "queued"])
+async def test_a_repeat_that_waits_longer_than_its_receipt_lasts_does_not_run(box, first_is):
+    early, late = Gate(), Gate()
+    GATE[:], account = [late, early], box.entity(Account, "a")
+    calls = [asyncio.ensure_future(x) for x in (account.hold(), pay(box, "1"), account.hold())]
+    await early.reached.wait()
+    if first_is == "saved":
+        early.open.set()
+        await calls[1]
+    repeat = asyncio.ensure_future(pay(box, "1"))
+    cell = box.worker._calls.holdings.of(0).cells["Account", "a"]
+    await until(lambda: cell.turns == (2 if first_is == "saved" else 4) and cell.gate is None)
+    early.open.set()
+    await calls[1]
+    await box.advance(HOUR_S)
+    late.open.set()
+    assert (await repeat, await account.read()) == (1, 1)
+    await asyncio.gather(*calls)
+
+
+@pytest.mark.slow_cases
+@on_both
+@pytest.mark.parametrize("at_once", [2, 100])
+async def test_an_erasure_forgets_only_the_entitys_earlier_ids(box, url, monkeypatch, at_once):
+    for module in (_kept_calls, postgres):
+        monkeypatch.setattr(module, "ERASED_CALLS_MAX", at_once)
+    for call_id in "12345":
+        await pay(box, call_id)
+    await pay(box, "1", key="other")
+    await box.entity(Account, "other").close(erase=False)
+    await box.entity(Account, "a", call_id="erasure").close(erase=True)
+    assert await rows_in(url) == (1 if at_once > 5 else 5)
+    await box.restart(after=HOUR_S)
+    assert [await pay(box, call_id, 10) for call_id in "2345"] == [10, 20, 30, 40]
+    await box.advance(HOUR_S)
+    assert (await rows_in(url), await pay(box, "5", 10)) == (5, 40)
+    assert await pay(box, "1", key="other") == 1
+    assert await box.entity(Account, "other").read() == 0
+
+
+@on_both
+async def test_the_command_erases_the_ids_of_an_entity_without_state(box, url):
+    await pay(box, "1")
+    await box.entity(Account, "a").close(erase=False)
+    assert "erased" in (await run(box, "delete", "Account", "a", "--erase")).stdout
+    assert await rows_in(url) == 0
+    assert "no saved state" in (await run(box, "delete", "Account", "a", "--erase")).stderr

@@ -1,0 +1,126 @@
+"""One sender's tells to one receiver run in order, and nothing else waits for a failing one."""
+
+from __future__ import annotations
+
+import pytest
+
+from parti.entities import _limits as limits
+from parti.entities.stores import Page
+from parti.entities.stores._lanes import PARKED_MS
+from parti.entities.stores.sqlite import MemoryStore
+from parti.entities.testing import Sandbox
+from parti.testing._fake import resume_at
+from tests.parti.entities.databases import on_both
+from tests.parti.entities.tapped import execute
+from tests.parti.entities.tells.post import FAULTS, Post, numbered, stored
+
+
+class Plain(MemoryStore):
+    """A store with no optional method for lanes, and pages without links."""
+
+    begin = blocked_lanes = None
+
+    async def due(self, windows, now_ms):
+        return [Page(*page) for page in await super().due(windows, now_ms)]
+
+
+class Minimal(Plain):
+    pending = None
+
+
+@pytest.mark.slow_cases
+@on_both
+async def test_only_the_senders_later_tells_wait_for_a_failing_one(box, store):
+    sender, receiver, FAULTS["0"] = box.entity(Post, "a"), box.entity(Post, "b"), OSError()
+    await sender.send("b", *numbered(300))
+    await box.advance()
+    await sender.send("c", "elsewhere")
+    await box.entity(Post, "other").send("b", "tell")
+    await box.advance()
+    await receiver.plan("reminder")
+    await box.restart()
+    await sender.send("b", "300")
+    await box.advance(1)
+    await receiver.receive("call")
+    assert await receiver.read() == ["tell", "reminder", "call"]
+    assert await box.entity(Post, "c").read() == ["elsewhere"]
+    FAULTS.clear()
+    await box.advance(10)
+    assert ((await receiver.read())[3:], await stored(store)) == (numbered(301), [])
+
+
+@pytest.mark.parametrize("kind", [MemoryStore, Plain, Minimal])
+@pytest.mark.parametrize("between", ["nothing", "a move", "forgetting"])
+async def test_a_clock_that_goes_back_reorders_nothing(kind, between, monkeypatch):
+    now = [1_000.0]
+    async with Sandbox(Post, store=kind(), clock=lambda: now[0], partitions=1) as box:
+        FAULTS["0"] = OSError()
+        if between == "forgetting":
+            monkeypatch.setattr(limits, "LANES_REMEMBERED_MAX", 1)
+        for letter in numbered(3):
+            await box.entity(Post, "a").send("b", letter)
+            await box.entity(Post, "a").send("c", "other")
+            await (box.move("a") if between == "a move" else box.advance())
+            now[0] -= 5
+        FAULTS.clear()
+        now[0] += 20
+        await box.advance()
+        assert await box.entity(Post, "b").read() == numbered(3)
+
+
+async def test_a_store_without_serial_numbers_keeps_the_order_with_a_high_epoch():
+    async with Sandbox(Post, store=Plain(), partitions=1) as box:
+        await box.worker.stop()
+        resume_at(box.sidecar, 0, 1 << 50)  # as after the restore of a cluster
+        await box.restart()
+        FAULTS["0"] = OSError()
+        await box.entity(Post, "a").send("b", *numbered(3))
+        await box.advance()
+        assert await box.entity(Post, "b").read() == []
+
+
+@pytest.mark.slow
+async def test_a_retry_reads_and_writes_nothing_of_its_backlog(box, store):
+    FAULTS["0"] = OSError()
+    await box.entity(Post, "a").send("b", *numbered(1_000))
+    await box.advance()
+    store.calls.clear()
+    await box.move("b")
+    await box.advance(1)
+    assert {name for (x,) in store.calls["commit"] for one in x for name in one.due} == {
+        (await stored(store))[0][:3]
+    }
+    assert len(store.calls["pending"]) == 1
+
+
+@on_both
+async def test_a_lane_whose_first_tell_was_deleted_by_hand_continues(box, store, url):
+    FAULTS["0"] = OSError()
+    await box.entity(Post, "a").send("b", *numbered(3))
+    await box.entity(Post, "c").send("d", *numbered(2))
+    await box.advance()
+    await execute(url, f"DELETE FROM parti_due WHERE key = 'b' AND at_ms <> {PARKED_MS}")
+    await box.advance(limits.BLOCKED_LANES_EVERY_MS / 1000)
+    assert [await box.entity(Post, key).read() for key in "bd"] == [["1", "2"], []]
+
+
+@on_both
+async def test_a_reminder_that_0_14_saved_for_the_time_0_runs(box, url):
+    FAULTS["x"] = OSError()
+    await box.entity(Post, "a").plan("x")
+    await box.advance()
+    await box.worker.stop()
+    FAULTS.clear()
+    await execute(url, "UPDATE parti_due SET at_ms = 0")
+    await box.restart()
+    await box.advance()
+    assert await box.entity(Post, "a").read() == ["x"]
+
+
+async def test_a_tell_that_erases_its_entity_wakes_none_behind_it(box, store):
+    FAULTS["0"] = OSError()
+    await box.entity(Post, "a").send("b", "0", "erase", "1", "2")
+    await box.advance()
+    FAULTS.clear()
+    await box.advance(1)
+    assert (await box.entity(Post, "b").read(), await stored(store)) == ([], [])
