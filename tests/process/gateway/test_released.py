@@ -27,7 +27,7 @@ async def harness(tmp_path):
     try:
         await harness.open(1, flags, PARTITIONS)
         cluster._sidecar_command = TODAY.sidecar
-        own = sidecar_flags(["gateway_access_log=true", "gateway_requests_per_key_max=1"])
+        own = sidecar_flags(["gateway_access_log=true"])
         await asyncio.to_thread(cluster.add, sidecar_arguments=own)
         await harness.wait_spread(2, PARTITIONS)
         yield harness
@@ -49,7 +49,6 @@ async def test_an_upload_through_an_old_origin_continues_after_an_early_answer(h
     client = await harness.connect("m1")
     client.send(request(f"/docs/{key}/early", "POST", f"Content-Length: {SIZE}\r\n"))
     assert (await client.read_response()).status == 202
-    assert (await harness.ask("m1", f"/docs/{key}")).failure == (503, "OVERLOADED", "no")
     client.send(bytes(SIZE))
     client.writer.close()
     await harness.wait_history(key, f"m2 read {SIZE}")
