@@ -107,8 +107,9 @@ class RemoteCode:
                 read_tell(turn, tell, self.kinds, now_ms)
             deleted = line.deleted or line.erased
             state = bytes(line.state) or (b"null" if deleted else b"")
+            state = state if deleted or state != b"null" else _unset_state(line, cell, turn.logs)
             if turn.logs is not None or line.append or line.drop_before:
-                change_logs(turn.logs, line, deleted=deleted or state == b"null")
+                change_logs(turn.logs, line, deleted=bool(deleted))
             if state:
                 _record_state(effect, target.kind, state)
         except (ValueError, TypeError) as error:
@@ -290,7 +291,7 @@ def _job(
     timeout_s: float,
 ) -> Job:
     if call.logs is not None and call.logs.saved and state == target.kind.initial():
-        state = state_fields(target.kind.version, b"{}")  # answering `null` would delete the logs
+        state = state_fields(target.kind.version, b"{}")  # it exists, although it has only entries
     if call.given_headers and (headers := call.headers):
         more += b',"headers":%b' % to_json(headers)
     if call.call_id:
@@ -336,6 +337,16 @@ def _reply(line: Line) -> bytes:
     if line.undefined and bytes(line.ok) == b"null":
         return b'{"ok":null,"undefined":true}'
     return within_limit(b'{"ok":%b}' % line.ok, "answer")
+
+
+def _unset_state(line: Line, cell: Cell, logs: Logs | None) -> bytes:
+    """Return no state for a `state` of null; raise ValueError if it may be meant as a deletion."""
+    if line.deleted is None and (not cell.is_new or (logs is not None and logs.saved)):
+        raise ValueError(
+            "the response has a `state` of null: to keep the state, leave it out or add "
+            '`"deleted": false`, and to delete the entity, add `"deleted": true`'
+        )
+    return b""
 
 
 def _record_state(effect: Effect, kind: RemoteKind, data: bytes) -> None:

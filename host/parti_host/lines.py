@@ -65,7 +65,8 @@ class Line(msgspec.Struct, frozen=True):
     @property
     def changes(self) -> bool:
         """Whether it asks for something that only a turn may do."""
-        asked = (self.state, self.reminders, self.tells, self.append, self.drop_before)
+        state = self.state and bytes(self.state) != b"null"
+        asked = (state, self.reminders, self.tells, self.append, self.drop_before)
         return self.deleted or self.erased or any(asked)
 
 

@@ -54,7 +54,7 @@ async def test_appends_and_drops_keep_their_positions_across_a_move(box, app):
     assert (last["logs"], last["state"]) == ({"lines": {"first": 1, "end": 4}}, {})
 
 
-@pytest.mark.parametrize("deletion", [{"deleted": True}, {"state": None}])
+@pytest.mark.parametrize("deletion", [{"deleted": True}, {"deleted": True, "state": None}])
 async def test_a_deletion_empties_the_log_before_the_turns_appends(box, app, store, deletion):
     await change(app, append={"lines": ["a", "b"]}, state={"n": 1})
     await change(app, append={"lines": ["c"]}, **deletion)

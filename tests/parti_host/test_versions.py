@@ -157,8 +157,19 @@ async def test_only_the_lines_of_reminders_and_tells_are_marked_as_due(box, app)
     assert [line.get("due") for line in app.seen] == [None, True, True]
 
 
-async def test_a_null_state_deletes_the_row(box, app, store):
+@pytest.mark.parametrize(
+    ("fields", "status", "lines"),
+    [
+        ({}, 502, 1),
+        ({"deleted": None}, 502, 1),
+        ({"deleted": False}, 200, 1),
+        ({"deleted": True}, 200, 0),
+    ],
+)
+async def test_a_null_state_deletes_only_with_deleted(box, app, store, fields, status, lines):
+    line = {"ok": 0, "state": None, **fields}
+    assert (await call(app.url, "Log.answer", "a", line)).status == 200  # it has no state yet
     await box.entity(Log, "a").add()
-    await call(app.url, "Log.answer", "a", {"ok": 0, "state": None})
-    assert await store.keys("Log") == []
-    assert await box.entity(Log, "a").add() == 1
+    assert (await call(app.url, "Log.answer", "a", line)).status == status
+    assert len(await store.keys("Log")) == lines
+    assert await box.entity(Log, "a").add() == lines + 1
