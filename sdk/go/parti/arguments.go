@@ -39,29 +39,29 @@ func (c *cancelled[C, A]) decodeList(list []json.RawMessage) (err error) {
 }
 
 // decodeArguments reads the argument list of a call into a method's one argument. It also returns
-// the paths of the fields that the argument's type lacks.
-func decodeArguments[A any](list []json.RawMessage) (arg A, dropped []string, err error) {
+// the path of a field that the argument's type lacks, unless all such fields are zero.
+func decodeArguments[A any](list []json.RawMessage) (arg A, dropped string, err error) {
 	switch pointer := any(&arg).(type) {
 	case interface{ decodeList([]json.RawMessage) error }:
 		err = pointer.decodeList(list)
-		return arg, nil, err
+		return arg, "", err
 	case *Args:
-		return arg, nil, decode(show(list), &arg, "args", true)
+		return arg, "", decode(show(list), &arg, "args", true)
 	case *None:
 		if len(list) > 0 {
 			err = fmt.Errorf("the method accepts no argument, not %d", len(list))
 		}
-		return arg, nil, err
+		return arg, "", err
 	}
 	if len(list) != 1 {
-		return arg, nil, fmt.Errorf("the method accepts one argument, not %d", len(list))
+		return arg, "", fmt.Errorf("the method accepts one argument, not %d", len(list))
 	}
 	var probe A
 	if decode(list[0], &probe, "args[0]", true) == nil {
-		return probe, nil, nil // the usual case: it has no unknown field
+		return probe, "", nil // the usual case: it has no unknown field
 	}
-	dropped, err = decodeKnown(list[0], nil, &arg, "args[0]", true)
-	return arg, dropped, err
+	reader, err := decodeKnown(list[0], nil, &arg, "args[0]", true)
+	return arg, reader.given, err
 }
 
 // encodeArguments returns the argument list for a method's one argument.

@@ -196,17 +196,20 @@ func recordsOf(v reflect.Value, data json.RawMessage) (records []*record) {
 }
 
 // withUnknown returns the JSON of *pointer with the unknown fields of its structs. Before has the
-// structs of the loaded state if that had unknown fields. Warnings begin with name.
-func withUnknown(pointer any, data json.RawMessage, before []*record, name string) json.RawMessage {
+// structs of the loaded state if that had unknown fields. It returns a *replacedError if those would
+// be lost. With appends, the turn may have moved a struct to a log.
+func withUnknown(pointer any, data json.RawMessage, before []*record, appends bool) (json.RawMessage, error) {
 	v := reflect.ValueOf(pointer).Elem()
 	if before == nil && !(mayHaveExtra(v.Type()) && hasExtra(v)) {
-		return data
+		return data, nil
 	}
 	after, next := recordsOf(v, data), 0
 	if before != nil {
 		matchRecords(before, after)
-		warnOfDropped(before, after, name)
-		warnOfRebuilt(before[1:], after[1:], name) // the outermost struct always keeps its fields
+		// The outermost struct always keeps its fields.
+		if old := replaced(before[1:], after[1:], appends); old != nil {
+			return nil, &replacedError{old}
+		}
 	}
 	merged := walker{visit: func(_ *record, v reflect.Value, _ json.RawMessage) fields {
 		r := after[next]
@@ -217,34 +220,49 @@ func withUnknown(pointer any, data json.RawMessage, before []*record, name strin
 		return cmp.Or(r.match, r).unknown
 	}}.walk(v, data, record{})
 	if merged == nil {
-		return data
+		return data, nil
 	}
-	return merged
+	return merged, nil
 }
 
-// warnOfRebuilt warns of the fields of each Extra that has left the state while more structs of its
-// type have an empty one, because a new struct may be its successor.
-func warnOfRebuilt(before, after []*record, name string) {
+// replacedError says that a turn would lose the unknown fields of a struct. Newer code can run it.
+type replacedError struct{ *record }
+
+func (e *replacedError) Error() string {
+	what, remedy := "changes or replaces", "embed parti.Extra in that struct"
+	if shapeOf(e.Type).extra != nil {
+		what, remedy = "replaces", "edit or assign the original"
+	}
+	const format = "the turn is not saved, because it %s the struct with state%s.%s, which this code " +
+		"does not declare: deploy code that declares the field, or %s"
+	return fmt.Sprintf(format, what, e.field, slices.Min(slices.Collect(maps.Keys(e.unknown))), remedy)
+}
+
+// replaced returns a struct whose unknown fields have left the state while a struct of its type may
+// be its successor, or nil.
+func replaced(before, after []*record, appends bool) *record {
 	type group struct {
 		reflect.Type
 		Extra
 	}
-	growth := map[group]int{}
+	growth, made := map[group]int{}, map[reflect.Type]bool{}
 	for _, old := range before {
 		growth[group{old.Type, old.extra}]--
 	}
 	for _, now := range after {
 		growth[group{now.Type, now.extra}]++
+		made[now.Type] = made[now.Type] || now.match == nil && now.extra == Extra{}
 	}
 	for _, old := range before {
-		if growth[group{old.Type, old.extra}] < 0 && growth[group{old.Type, Extra{}}] > 0 {
-			for key := range old.unknown {
-				const message = "a turn has removed a struct with a saved field that this code does not read, and " +
-					"constructed another; if that is meant to be the same one, edit or assign the original instead"
-				warnOnce(message, name+old.field+"."+key)
-			}
+		isLost := old.match == nil && (made[old.Type] || appends)
+		if shapeOf(old.Type).extra != nil {
+			isLost = growth[group{old.Type, old.extra}] < 0 && (made[old.Type] || growth[group{old.Type, Extra{}}] > 0)
+		}
+		if isLost && len(old.unknown) > 0 {
+			return old
 		}
 	}
+	return nil
 }
 
 // hasExtra reports whether any Extra in a value holds fields.

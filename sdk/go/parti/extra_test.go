@@ -5,6 +5,7 @@ package parti_test
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"net/http"
 	"net/http/httptest"
@@ -28,13 +29,12 @@ type extraOrder struct {
 }
 
 func TestWithExtraEachSavedFieldStaysWithItsStruct(t *testing.T) {
-	logged := captureLog(t)
+	captureLog(t)
 	for seed := range seeds {
 		if got, want := release(t, seed, 1+int(seed%9), seed%2 == 0, func(o *extraOrder) { o.N++ }); !slices.Equal(got, want) {
 			t.Fatalf("PARTI_SEED=%d:\n got %+v\nwant %+v", seed, got, want)
 		}
 	}
-	equal(t, strings.Contains(logged.String(), "is dropped"), false)
 }
 
 func TestExtraFollowsItsStructThroughALogButIsNotSent(t *testing.T) {
@@ -60,17 +60,41 @@ func TestExtraFollowsItsStructThroughALogButIsNotSent(t *testing.T) {
 	of(swap.Call(t.Context(), sandbox, "a", newOrder{})).is(t, paid)
 }
 
-func TestRebuildingAStructWithExtraIsLoggedButEditingRemovingOrAddingOneIsNot(t *testing.T) {
+func TestRebuildingAStructWithExtraWaitsButEditingRemovingOrAddingOneDoesNot(t *testing.T) {
 	type desk struct{ Due []extraOrder }
-	logged := captureLog(t)
-	warns := func(change func(*desk)) bool {
-		after(parti.NewKind[desk]("Gauge"), `{"Due":[{"ID":"a","Paid":true},{"ID":"b","Paid":true}]}`, change)
-		return strings.Contains(logged.String(), "the original instead field=Gauge.Due[*].Paid")
+	captureLog(t)
+	waits := func(change func(*desk)) bool {
+		got := after(parti.NewKind[desk]("Gauge"), `{"Due":[{"ID":"a","Paid":true},{"ID":"b","Paid":true}]}`, change)
+		return strings.Contains(got, `"busy"`) && strings.Contains(got, "state.Due[*].Paid")
 	}
-	equal(t, warns(func(d *desk) { d.Due[0].ID = "c" }), false)
-	equal(t, warns(func(d *desk) { d.Due = d.Due[1:] }), false)
-	equal(t, warns(func(d *desk) { d.Due = append(d.Due, extraOrder{}) }), false)
-	equal(t, warns(func(d *desk) { d.Due[0] = extraOrder{ID: "a"} }), true)
+	equal(t, waits(func(d *desk) { d.Due[0].ID = "c" }), false)
+	equal(t, waits(func(d *desk) { d.Due = d.Due[1:] }), false)
+	equal(t, waits(func(d *desk) { d.Due = append(d.Due, extraOrder{}) }), false)
+	equal(t, waits(func(d *desk) { d.Due[1].N++; d.Due = d.Due[1:] }), false)
+	equal(t, waits(func(d *desk) { d.Due[0] = extraOrder{ID: "a"} }), true)
+}
+
+func TestAStructWithoutExtraDoesNotLoseItsSavedFieldsInALog(t *testing.T) {
+	type desk struct{ Open []item }
+	captureLog(t)
+	kind := parti.NewKind[desk]("Gauge")
+	done := parti.NewLog[item](kind, "done")
+	parti.NewTurn(kind, "finish", func(t *parti.Turn[desk], _ none) (none, error) {
+		done.Append(t, t.State.Open[0])
+		t.State.Open = nil
+		return none{}, nil
+	})
+	type paid struct{ Open []struct{ ID, N, Paid int } }
+	newer := parti.NewKind[paid]("Gauge")
+	add := parti.NewTurn(newer, "add", func(t *parti.Turn[paid], _ none) (none, error) {
+		t.State.Open = append(t.State.Open, struct{ ID, N, Paid int }{1, 1, 1})
+		return none{}, nil
+	})
+	sandbox := parti.NewSandbox(newer)
+	of(add.Call(t.Context(), sandbox, "a", none{})).ok(t)
+	sandbox.Restart(kind)
+	_, err := parti.Remote[none, none]("Gauge", "finish").Call(t.Context(), sandbox, "a", none{})
+	contains(t, fmt.Sprint(err), "state.Open[*].Paid", "parti.Extra")
 }
 
 func TestExtraMustBeEmbedded(t *testing.T) {
@@ -78,16 +102,17 @@ func TestExtraMustBeEmbedded(t *testing.T) {
 	parti.NewKind[struct{ Rest parti.Extra }]("Shop")
 }
 
-func TestAnUnknownFieldOfAnArgumentIsDroppedWithAWarning(t *testing.T) {
-	logged, kind := captureLog(t), parti.NewKind[struct{}]("Shop")
+func TestAnUnknownFieldOfAnArgumentWaitsUnlessItIsZero(t *testing.T) {
+	kind := parti.NewKind[struct{}]("Shop")
 	parti.NewTurn(kind, "echo", func(_ *parti.Turn[struct{}], o []plainOrder) (string, error) { return o[0].ID, nil })
 	echo := parti.Remote[[]newOrder, string]("Shop", "echo")
-	of(echo.Call(t.Context(), parti.NewSandbox(kind), "a", []newOrder{{ID: "a", Note: "paid"}})).is(t, "a")
-	contains(t, logged.String(), "drops it", "Shop.echo: args[0][*].Note", "args[0][*].Home.Zip")
+	of(echo.Call(t.Context(), parti.NewSandbox(kind), "a", []newOrder{{ID: "a"}})).is(t, "a")
+	_, err := echo.Call(t.Context(), parti.NewSandbox(kind), "a", []newOrder{{ID: "a"}, {Note: "paid"}})
+	contains(t, fmt.Sprint(err), "OVERLOADED", "Shop.echo: args[0][*].Note")
 }
 
-func TestAWaitingRemindersUnreadFieldIsDroppedWithAWarning(t *testing.T) {
-	logged, before, after := captureLog(t), parti.NewKind[struct{}]("Plan"), parti.NewKind[struct{}]("Plan")
+func TestAReminderWithAnUnreadFieldDoesNotRun(t *testing.T) {
+	before, after := parti.NewKind[struct{}]("Plan"), parti.NewKind[struct{}]("Plan")
 	bill := parti.NewTurn(before, "bill", func(*parti.Turn[struct{}], newOrder) (int, error) { return 0, nil })
 	parti.NewTurn(after, "bill", func(*parti.Turn[struct{}], plainOrder) (int, error) { return 0, nil })
 	begin := parti.NewTurn(before, "begin", func(turn *parti.Turn[struct{}], order newOrder) (int, error) {
@@ -97,8 +122,7 @@ func TestAWaitingRemindersUnreadFieldIsDroppedWithAWarning(t *testing.T) {
 	sandbox := parti.NewSandbox(before)
 	of(begin.Call(t.Context(), sandbox, "a", newOrder{ID: "a", Note: "paid"})).is(t, 0)
 	sandbox.Restart(after)
-	equal(t, sandbox.Advance(time.Hour), nil)
-	contains(t, logged.String(), "drops it", "Plan.bill: args[0].Note")
+	contains(t, fmt.Sprint(sandbox.Advance(time.Hour)), "Plan.bill: args[0].Note")
 }
 
 type ownJSON struct{ City string }

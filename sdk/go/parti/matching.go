@@ -1,8 +1,8 @@
 package parti
 
 // This file finds the struct of a loaded state that a struct of the changed state stands for. Editing
-// a struct and overwriting it leave the same memory, so this cannot be exact, which Extra is. Where
-// the evidence is ambiguous, there is no match.
+// a struct and overwriting it leave the same memory, so a changed struct is recognized only by its
+// address. Extra needs no match.
 
 import (
 	"reflect"
@@ -38,8 +38,8 @@ type matcher struct {
 	lengths          map[slot]int        // of the lists before the turn, in structs
 }
 
-// matchRecords pairs the structs before and after a turn: by address, then by equality, and a changed
-// one by its place. It goes from the outside in, because a place is relative to the parent.
+// matchRecords pairs the structs before and after a turn: by address, and then by equality. It goes
+// from the outside in, because a struct inside one that has no match may be new, however equal it is.
 func matchRecords(before, after []*record) {
 	m := matcher{map[slot]*record{}, map[value][]*record{}, map[value][]*record{}, map[slot]int{}}
 	byAddress, children := map[any]*record{}, map[*record][]*record{}
@@ -69,6 +69,7 @@ func matchRecords(before, after []*record) {
 }
 
 func (m *matcher) matchLevel(level []*record) {
+	level = slices.DeleteFunc(slices.Clone(level), func(now *record) bool { return now.parent.match == nil })
 	shifted := m.shiftedLists(level)
 	atPlace := func(now *record) *record {
 		list, _ := now.list(now.parent.match)
@@ -89,23 +90,10 @@ func (m *matcher) matchLevel(level []*record) {
 			m.matchEqual(now.value())
 		}
 	}
-	changed := map[slot][]*record{} // by parent and field
-	for _, now := range unmatched(level) {
-		// A struct behind a new pointer was constructed, and one that equals a former one was not edited.
-		if now.address == nil && len(unmatched(m.oldAlike[now.value()])) == 0 {
-			changed[slot{now.parent, now.field}] = append(changed[slot{now.parent, now.field}], now)
-		}
-	}
-	for _, siblings := range changed {
-		m.matchEdited(siblings, atPlace)
-	}
 }
 
 // former returns the struct that was at the same place before the turn, or nil.
 func (m *matcher) former(now *record) *record {
-	if now.parent.match == nil {
-		return nil
-	}
 	return m.bySlot[slot{now.parent.match, now.place}]
 }
 
@@ -139,87 +127,17 @@ func (m *matcher) shiftedLists(level []*record) map[slot]bool {
 }
 
 // matchEqual pairs the remaining structs with one value, wherever they are, unless the former ones
-// differ in what this code does not know, or some of the present ones must be new.
+// differ in what this code does not know, or some of the present ones may be new.
 func (m *matcher) matchEqual(v value) {
 	olds, nows := unmatched(m.oldAlike[v]), unmatched(m.nowAll[v])
-	if len(nows) <= len(olds) && !slices.ContainsFunc(olds, func(old *record) bool { return old.saved != olds[0].saved }) {
+	isNew := func(now *record) bool { return now.parent.match == nil }
+	if len(nows) <= len(olds) && !slices.ContainsFunc(nows, isNew) && !slices.ContainsFunc(olds, func(old *record) bool { return old.saved != olds[0].saved }) {
 		for index, now := range nows {
 			pair(olds[index], now)
 		}
 	}
 }
 
-// matchEdited pairs each changed struct with the one that was at its place, if that one has no equal
-// elsewhere, shares a value with it, and shares fewer with each of the other changed ones.
-func (m *matcher) matchEdited(siblings []*record, atPlace func(*record) *record) {
-	trees := make([]any, len(siblings))
-	for index, now := range siblings {
-		trees[index] = tree([]byte(now.known))
-	}
-	for index, now := range siblings {
-		old := atPlace(now)
-		if old == nil || len(unmatched(m.nowAll[old.value()])) > 0 {
-			continue
-		}
-		former := tree([]byte(old.known))
-		own := likeness(former, trees[index])
-		rivals := 0
-		for _, other := range trees {
-			if likeness(former, other) >= own {
-				rivals++
-			}
-		}
-		if own > 0 && rivals == 1 {
-			pair(old, now)
-		}
-	}
-}
-
 func unmatched(records []*record) []*record {
 	return slices.DeleteFunc(slices.Clone(records), func(r *record) bool { return r.match != nil })
-}
-
-// likeness returns the number of values that two JSON trees share. Empty ones prove nothing.
-func likeness(a, b any) (count int) {
-	switch one := a.(type) {
-	case map[string]any:
-		other, _ := b.(map[string]any)
-		for key, part := range one {
-			count += likeness(part, other[key])
-		}
-	case []any:
-		other, _ := b.([]any)
-		items := sortedItems(other)
-		for index, part := range one {
-			if _, found := slices.BinarySearch(items, string(show(part))); found {
-				count += likeness(part, part)
-			} else if index < len(other) {
-				count += likeness(part, other[index])
-			}
-		}
-	default:
-		if a == b && !isEmpty(a) {
-			return 1
-		}
-	}
-	return count
-}
-
-// warnOfDropped warns of the unknown fields of each struct that has no match while a struct of its
-// type is new, because the new one may be its successor.
-func warnOfDropped(before, after []*record, name string) {
-	made := map[reflect.Type]bool{}
-	for _, now := range unmatched(after) {
-		made[now.Type] = true
-	}
-	for _, old := range unmatched(before) {
-		if !made[old.Type] || shapeOf(old.Type).extra != nil {
-			continue
-		}
-		for key := range old.unknown {
-			const message = "a turn has replaced or changed a struct so that a saved field, which this code " +
-				"does not read, is dropped; to keep it through edits and moves, embed parti.Extra in the struct"
-			warnOnce(message, name+old.field+"."+key)
-		}
-	}
 }

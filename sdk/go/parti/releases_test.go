@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/parti-dev/parti/sdk/go/parti"
@@ -66,8 +67,8 @@ func (s shop[T]) all() []T {
 	return append(slices.Clone(s.List), s.ByKey[0], s.ByKey[1], s.Last, *s.Pointer)
 }
 
-// release returns what new code reads after a turn of old code, and what it should read. With alike,
-// all orders have the same known fields; otherwise they share no value.
+// release returns what new code reads after a turn of old code, and what it should read, or nothing if
+// the turn waits. With alike, all orders have the same known fields; otherwise they share no value.
 func release[Old any](t *testing.T, seed uint64, edits int, alike bool, count func(*Old)) (got, want []newOrder) {
 	maker := func(next int) func() newOrder {
 		return func() (o newOrder) {
@@ -91,6 +92,9 @@ func release[Old any](t *testing.T, seed uint64, edits int, alike bool, count fu
 			edit(&truth, same, func() newOrder { return convert[newOrder](t, asOld(twin())) }, func(o *newOrder) { o.N++ })
 		}
 	})
+	if strings.Contains(result, `"busy"`) {
+		return nil, nil
+	}
 	var state shop[newOrder]
 	if json.Unmarshal([]byte(result), &state) != nil || state.Pointer == nil {
 		t.Fatalf("PARTI_SEED=%d: the turn failed: %s", seed, result)
@@ -113,24 +117,14 @@ func seeds(yield func(uint64) bool) {
 	}
 }
 
-func TestWithoutExtraASavedFieldNeverPassesToAnotherStruct(t *testing.T) {
+func TestWithoutExtraATurnKeepsEachSavedFieldWithItsStructOrWaits(t *testing.T) {
 	captureLog(t)
+	saved := map[bool]int{}
 	for seed := range seeds {
-		edits := 1 + int(seed%4)
-		got, want := release(t, seed, edits, false, func(o *plainOrder) { o.N++ })
-		for index, truth := range want {
-			isSame := func(o newOrder) bool { return o.ID == truth.ID }
-			// A struct that is edited in a turn with further changes may lose its fields.
-			if got[index].Note == "" && truth.N > 0 && edits > 1 {
-				truth.Note = ""
-			}
-			// So may one that is both copied and moved, because it is unclear which is the original.
-			if copies := slices.IndexFunc(want, isSame) != index || slices.ContainsFunc(want[index+1:], isSame); copies && got[index].Note == "" {
-				truth.Note, truth.Home.Zip = "", got[index].Home.Zip
-			}
-			if got[index] != truth {
-				t.Fatalf("PARTI_SEED=%d:\n got %+v\nwant %+v", seed, got, want)
-			}
+		got, want := release(t, seed, 1+int(seed%4), false, func(o *plainOrder) { o.N++ })
+		if saved[got != nil]++; !slices.Equal(got, want) {
+			t.Fatalf("PARTI_SEED=%d:\n got %+v\nwant %+v", seed, got, want)
 		}
 	}
+	equal(t, len(saved) == 2 || os.Getenv("PARTI_SEED") != "", true)
 }

@@ -20,14 +20,13 @@ func (k *Kind[S]) load(l *line, whole bool) (S, stored, error) {
 	if data != nil && l.Version < k.version && k.upgrade != nil {
 		state, err := k.upgrade(data, l.Version)
 		if err == nil {
-			k.checkUpgrade(data, &state)
+			err = k.checkUpgrade(data, &state)
 		}
 		return state, stored{}, err
 	}
 	state, before, err := decodeState[S](data, k.defaults, whole)
 	for _, path := range before.unknown {
-		const message = "this code does not read a saved field, and keeps it; if it was renamed, use WithVersion, " +
-			"and if it is new, embed parti.Extra in its struct so that it cannot pass to another one"
+		const message = "this code does not read a saved field, and keeps it; if it was renamed, use WithVersion"
 		warnOnce(message, k.name+strings.TrimPrefix(path, "state"))
 	}
 	return state, before, err
@@ -36,12 +35,12 @@ func (k *Kind[S]) load(l *line, whole bool) (S, stored, error) {
 // prepare decodes the argument and the state, or else returns the answer.
 func prepare[S, A any](kind *Kind[S], in *invocation) (arg A, state S, before stored, refusal *answer) {
 	arg, dropped, err := decodeArguments[A](in.line.Args)
-	for _, path := range dropped {
-		const message = "this code does not read a field of an argument, and drops it; deploy a field before callers send it"
-		warnOnce(message, in.title()+": "+path)
-	}
 	if err != nil {
 		return arg, state, before, &answer{Refused: in.title() + ": " + err.Error()}
+	}
+	if dropped != "" {
+		const remedy = " is not declared by this code: deploy code that declares it, or leave it out"
+		return arg, state, before, &answer{Busy: in.title() + ": " + dropped + remedy}
 	}
 	state, before, err = kind.load(in.line, in.mode.writes())
 	if loss := (*lossError)(nil); errors.As(err, &loss) {
@@ -72,15 +71,19 @@ func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner
 		if t.blank != nil {
 			before = stored{}
 		}
-		if done.State, err = encodeState(&t.State, before, kind); err != nil {
-			return done, err
+		in.addLogChanges(&done)
+		if done.State, err = encodeState(&t.State, before, kind, len(done.Append) > 0); err != nil {
+			// The readers of a stream have seen chunks, so it must not run again unasked.
+			if in.mode == modeTurn && errors.As(err, new(*replacedError)) {
+				return answer{Busy: in.title() + ": " + err.Error()}, nil
+			}
+			return answer{}, err
 		}
 		if string(done.State) == string(t.blank) {
 			done.State = json.RawMessage("null")
 		}
 		done.Reminders, done.Tells, err = in.end()
 		done.Deleted, done.Erased = t.blank != nil, in.erased
-		in.addLogChanges(&done)
 		return done, err
 	}
 }

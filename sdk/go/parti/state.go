@@ -40,15 +40,16 @@ func decodeState[S any](data, defaults json.RawMessage, whole bool) (S, stored, 
 	if objectOf(data) == nil {
 		return state, stored{}, errors.New("the saved state is not a JSON object")
 	}
-	unknown, err := decodeKnown(data, defaults, &state, "state", whole)
+	reader, err := decodeKnown(data, defaults, &state, "state", whole)
+	unknown := reader.unknown
 	if err != nil || unknown == nil || !whole {
 		return state, stored{unknown: unknown}, err
 	}
 	return state, stored{noteUnknown(&state, data), unknown}, nil
 }
 
-// decodeKnown is decode without the fields that the structs of *pointer lack, whose paths it returns.
-func decodeKnown(data, defaults json.RawMessage, pointer any, name string, whole bool) ([]string, error) {
+// decodeKnown is decode without the fields that the structs of *pointer lack, which the reader lists.
+func decodeKnown(data, defaults json.RawMessage, pointer any, name string, whole bool) (stateReader, error) {
 	reader := stateReader{whole: whole}
 	known := reader.known(reflect.TypeOf(pointer).Elem(), data, defaults, name)
 	err := reader.loss.or(decode(known, pointer, name, whole))
@@ -57,16 +58,16 @@ func decodeKnown(data, defaults json.RawMessage, pointer any, name string, whole
 		err = &lossError{loss.path, "would be lost, because the UnmarshalJSON and MarshalJSON methods of its " +
 			"type do not keep it: let them keep unknown fields, or remove them"}
 	}
-	return reader.unknown, err
+	return reader, err
 }
 
 // encodeState returns the JSON of a state, with the unknown data of the state that was read.
-func encodeState[S any](state *S, before stored, kind *Kind[S]) (json.RawMessage, error) {
+func encodeState[S any](state *S, before stored, kind *Kind[S], appends bool) (json.RawMessage, error) {
 	data, err := encode(state, "state", saved)
 	if err != nil {
 		return nil, err
 	}
-	if data = withUnknown(state, data, before.records, kind.name); !isPlain(reflect.TypeFor[S]()) {
+	if data, err = withUnknown(state, data, before.records, appends); err == nil && !isPlain(reflect.TypeFor[S]()) {
 		if _, _, err = decodeState[S](data, kind.defaults, true); err != nil {
 			err = fmt.Errorf("the state could not be read again: %w", err)
 		}
@@ -74,10 +75,10 @@ func encodeState[S any](state *S, before stored, kind *Kind[S]) (json.RawMessage
 	return data, err
 }
 
-// checkUpgrade warns of each field that an upgrade has returned as json.Unmarshal reads it, if that
-// has lost a default, a digit or a nested field. It cannot refuse, because that may be the purpose
-// of the new version.
-func (k *Kind[S]) checkUpgrade(data json.RawMessage, state *S) {
+// checkUpgrade examines each field that an upgrade has returned as json.Unmarshal reads it. It returns
+// a *lossError if that has lost a default or a digit. Other losses, such as that of a nested field,
+// may be the purpose of the new version, so it only warns of them.
+func (k *Kind[S]) checkUpgrade(data json.RawMessage, state *S) error {
 	var plain S
 	_ = json.Unmarshal(data, &plain) // a field whose type has changed may not fit
 	given, unmarshaled, returned := objectOf(data), objectOf(show(&plain)), objectOf(show(state))
@@ -89,19 +90,48 @@ func (k *Kind[S]) checkUpgrade(data json.RawMessage, state *S) {
 		if given[f.key] != nil {
 			alone[f.key] = given[f.key]
 		}
+		if number := rounded(tree(given[f.key]), tree(returned[f.key])); number != "" {
+			const remedy = ", which the function of WithVersion rounds: decode it with UseNumber or into an integer"
+			return &lossError{k.name + "." + f.key, "has the number " + string(number) + remedy}
+		}
 		var exact S
-		unknown, err := decodeKnown(show(alone), k.defaults, &exact, k.name, true)
-		for _, path := range unknown {
+		reader, err := decodeKnown(show(alone), k.defaults, &exact, k.name, true)
+		for _, path := range reader.unknown {
 			warnOnce("the function of WithVersion drops a saved field that this code does not declare", path)
 		}
 		if errors.As(err, new(*lossError)) {
 			warnOnce("the function of WithVersion changes a saved value that its Go type cannot keep", k.name+"."+f.key)
 		} else if err == nil && !bytes.Equal(objectOf(show(&exact))[f.key], returned[f.key]) {
-			const message = "the function of WithVersion returns zero for what the saved state lacks; " +
-				"WithDefaults does not apply, so set the default in that function"
-			warnOnce(message, k.name+"."+f.key)
+			return &lossError{k.name + "." + f.key, "would lose its default, because the function of WithVersion " +
+				"returns zero for what the saved state lacks: set the default in that function"}
 		}
 	}
+	return nil
+}
+
+// rounded returns an integer of a JSON tree that has another value in kept, or "". Zero is a reset.
+func rounded(given, kept any) (found json.Number) {
+	switch given := given.(type) {
+	case json.Number:
+		number, ok := kept.(json.Number)
+		if ok && number != "0" && !strings.ContainsAny(string(given), ".eE") && !sameNumber(given, number) {
+			return given
+		}
+	case []any:
+		list, _ := kept.([]any)
+		for index := range min(len(given), len(list)) {
+			found = cmp.Or(found, rounded(given[index], list[index]))
+		}
+		if found != "" && slices.Equal(sortedItems(given), sortedItems(list)) {
+			return "" // a set, which writes its items in any order
+		}
+	case map[string]any:
+		object, _ := kept.(map[string]any)
+		for key, part := range given {
+			found = cmp.Or(found, rounded(part, object[key]))
+		}
+	}
+	return found
 }
 
 // objectOf returns the fields of a JSON object, or nil for any other value.
@@ -132,6 +162,7 @@ func layout(t reflect.Type) reflect.Type {
 type stateReader struct {
 	whole   bool
 	unknown []string
+	given   string // the path of an unknown field that is not zero
 	loss    *lossError
 }
 
@@ -177,6 +208,9 @@ func (r *stateReader) knownFields(shape *shape, object, defaults fields, path st
 		}
 	}
 	for _, key := range others {
+		if r.given == "" && !isEmpty(tree(object[key])) {
+			r.given = path + "." + key
+		}
 		delete(object, key)
 		if !slices.Contains(r.unknown, path+"."+key) {
 			r.unknown = append(r.unknown, path+"."+key)
@@ -184,24 +218,22 @@ func (r *stateReader) knownFields(shape *shape, object, defaults fields, path st
 	}
 }
 
-// checkDefaults panics if a top-level field has a default that JSON may omit, because a saved zero
-// would read as the default. Such a field at a lower level gets no default, and a warning.
-func checkDefaults(t reflect.Type, defaults json.RawMessage, path string, top bool) {
+// checkDefaults panics if a field has a default that JSON may omit, because a saved zero and a
+// missing field would look the same.
+func checkDefaults(t reflect.Type, defaults json.RawMessage, path string) {
 	if t = layout(t); t == nil {
 		return
 	}
 	object := objectOf(defaults)
 	for _, f := range shapeOf(t).fields {
-		switch value := object[f.key]; {
-		case value == nil:
+		value := object[f.key]
+		if value == nil {
 			continue
-		case !f.omittable || bytes.Equal(value, show(reflect.New(f.Type).Interface())):
-		case top:
-			panic("parti: " + path + "." + f.key + " has a default, so it must not be omitted when empty")
-		default:
-			warnOnce("a field that is omitted when empty gets its default only in new entities", path+"."+f.key)
 		}
-		checkDefaults(f.Type, object[f.key], path+"."+f.key, false)
+		if f.omittable && !bytes.Equal(value, show(reflect.New(f.Type).Interface())) {
+			panic("parti: " + path + "." + f.key + " has a default, so it must not be omitted when empty")
+		}
+		checkDefaults(f.Type, value, path+"."+f.key)
 	}
 }
 

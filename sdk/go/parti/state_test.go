@@ -70,63 +70,69 @@ type (
 func TestUnknownFieldsStayWithTheirPartOfTheState(t *testing.T) {
 	const a, b, plain = `{"ID":1,"N":0,"x":"a"}`, `{"ID":2,"N":0,"x":"b"}`, `{"ID":3,"N":0}`
 	const list = `{"Items":[` + a + `,` + b + `]}`
-	logged := captureLog(t)
+	const waits = `"busy"`
+	captureLog(t)
 	for name, c := range map[string]struct {
 		saved, want string
 		change      func(*order)
 	}{
 		"nothing":         {list, list, func(*order) {}},
-		"edit":            {list, `[` + a + `,{"ID":2,"N":7,"x":"b"}]`, func(o *order) { o.Items[1].N = 7 }},
-		"edit all":        {list, `"N":7,"x":"a"},{"ID":2,"N":7,"x":"b"}`, func(o *order) { o.Items[0].N, o.Items[1].N = 7, 7 }},
+		"edit":            {list, waits, func(o *order) { o.Items[1].N = 7 }},
+		"edit all":        {list, waits, func(o *order) { o.Items[0].N, o.Items[1].N = 7, 7 }},
 		"remove":          {list, `[` + b + `]`, func(o *order) { o.Items = o.Items[1:] }},
 		"reverse":         {list, `[` + b + `,` + a + `]`, func(o *order) { slices.Reverse(o.Items) }},
 		"insert":          {list, `[` + plain + `,` + a + `,` + b + `]`, func(o *order) { o.Items = slices.Insert(o.Items, 0, item{ID: 3}) }},
 		"clear":           {list, `{}`, func(o *order) { o.Items = nil }},
-		"remove and edit": {list, `[{"ID":2,"N":7}]`, func(o *order) { o.Items = []item{{2, 7}} }},
-		"swap and edit":   {list, `[{"ID":2,"N":7},{"ID":1,"N":7}]`, func(o *order) { o.Items = []item{{2, 7}, {1, 7}} }},
-		"remove a twin":   {`{"Items":[` + a + `,{"ID":1,"N":0,"x":"b"}]}`, `[{"ID":1,"N":0}]`, func(o *order) { o.Items = o.Items[1:] }},
+		"remove and edit": {list, waits, func(o *order) { o.Items = []item{{2, 7}} }},
+		"swap and edit":   {list, waits, func(o *order) { o.Items = []item{{2, 7}, {1, 7}} }},
+		"remove a twin":   {`{"Items":[` + a + `,{"ID":1,"N":0,"x":"b"}]}`, waits, func(o *order) { o.Items = o.Items[1:] }},
 		"map": {`{"ByKey":{"a":` + a + `,"b":` + b + `}}`, `{"ByKey":{"b":{"ID":2,"N":7,"x":"b"}}}`, func(o *order) {
 			delete(o.ByKey, "a")
 			o.ByKey["b"].N = 7
 		}},
-		"assign":  {`{"Last":` + a + `,"y":1}`, `{"Last":{"ID":5,"N":0},"y":1}`, func(o *order) { *o = order{Last: item{ID: 5}} }},
-		"omitted": {`{"Last":{"ID":0,"x":1}}`, `{"Last":{"ID":0,"N":0,"x":1}}`, func(*order) {}},
+		"assign":     {`{"Last":` + a + `}`, waits, func(o *order) { o.Last = item{ID: 1, N: 5} }},
+		"assign all": {`{"Last":` + plain + `,"y":1}`, `{"Last":{"ID":5,"N":0},"y":1}`, func(o *order) { *o = order{Last: item{ID: 5}} }},
+		"omitted":    {`{"Last":{"ID":0,"x":1}}`, `{"Last":{"ID":0,"N":0,"x":1}}`, func(*order) {}},
 	} {
 		t.Run(name, func(t *testing.T) { contains(t, after(parti.NewKind[order]("Gauge"), c.saved, c.change), c.want) })
 	}
-	contains(t, logged.String(), `in the struct field=Gauge.Last.x`)
 }
 
-func TestANewNestedFieldGetsItsDefaultButADeletedKeyOrAnOmittedZeroDoesNot(t *testing.T) {
+func TestANewNestedFieldGetsItsDefaultButADeletedKeyDoesNot(t *testing.T) {
 	type terms struct {
 		Days, Fee int
 		Rebate    int `json:",omitempty"`
 		Rates     map[string]int
 	}
 	type shop struct{ Terms *terms }
-	logged := captureLog(t)
-	kind := parti.NewKind[shop]("Gauge").WithDefaults(shop{&terms{1, 5, 3, map[string]int{"a": 1}}})
+	kind := parti.NewKind[shop]("Gauge").WithDefaults(shop{&terms{1, 5, 0, map[string]int{"a": 1}}})
 	got := after(kind, `{"Terms":{"Days":0,"Rates":{}}}`, func(*shop) {})
 	equal(t, got, `{"Terms":{"Days":0,"Fee":5,"Rates":{}}}`)
-	contains(t, logged.String(), "only in new entities", "Gauge.Terms.Rebate")
+	defer func() { contains(t, fmt.Sprint(recover()), "Gauge.Terms.Rebate has a default") }()
+	parti.NewKind[shop]("Gauge").WithDefaults(shop{&terms{Rebate: 3}})
 }
 
-func TestAnUpgradeThatChangesAFieldOnlyByUnmarshalingItIsLogged(t *testing.T) {
+func TestAnUpgradeMustNotLoseADefaultOrADigitByUnmarshaling(t *testing.T) {
 	type account struct {
 		Limit, Points, Kept int
 		Owner               any
 		Lines               []item
 	}
 	logged := captureLog(t)
-	kind := parti.NewKind[account]("Gauge").WithDefaults(account{Limit: 5, Points: 5, Kept: 5})
-	kind.WithVersion(2, func(saved json.RawMessage, _ int) (a account, err error) {
-		a.Points = 10
-		err = json.Unmarshal(saved, &a)
-		return a, err
-	})
-	after(kind, `{"Bought":1,"Kept":0,"Owner":9007199254740993,"Lines":[{"ID":1,"Paid":true}]}`, func(*account) {})
-	contains(t, logged.String(), "function field=Gauge.Limit", "keep field=Gauge.Owner", "declare field=Gauge.Lines[*].Paid")
-	equal(t, strings.Count(logged.String(), "function of WithVersion"), 3)
+	upgraded := func(saved string) string {
+		kind := parti.NewKind[account]("Gauge").WithDefaults(account{Limit: 5, Points: 5, Kept: 5})
+		kind.WithVersion(2, func(saved json.RawMessage, _ int) (a account, err error) {
+			a.Points = 10
+			err = json.Unmarshal(saved, &a)
+			return a, err
+		})
+		return after(kind, saved, func(*account) {})
+	}
+	contains(t, upgraded(`{"Kept":0}`), "busy", "Gauge.Limit would lose its default")
+	contains(t, upgraded(`{"Limit":1,"Kept":0,"Owner":[9007199254740993]}`), "busy", "Gauge.Owner", "9007199254740993")
+	got := upgraded(`{"Bought":1,"Limit":1,"Kept":0,"Owner":7,"Lines":[{"ID":1,"Paid":true}]}`)
+	equal(t, got, `{"Kept":0,"Limit":1,"Lines":[{"ID":1,"N":0}],"Owner":7,"Points":10}`)
+	contains(t, logged.String(), "declare field=Gauge.Lines[*].Paid")
 }
 
 func TestASavedFieldThatIsNotReadIsLoggedOnce(t *testing.T) {

@@ -26,15 +26,19 @@ export interface Loaded {
 export const UNREAD =
   "is saved, but this code does not read it. It is kept; if it was renamed, raise version and " +
   "convert it in upgrade, and if it is optional, declare it in state";
-const DROPPED =
-  "is possible, because a turn has dropped its object and made another. To keep what this code " +
-  "does not read, change the object or copy it with { ...object }";
 const KEPT =
   "is read as another value by the schema. The saved value stays until a turn changes it";
-const OVERWRITTEN = "is saved as the schema has read it, because a turn has changed a part of it";
 const REFUSED =
   "If its type has changed, raise version and convert it in upgrade. If a refinement refuses it, " +
   "such as one that depends on the time, move that check from the schema into a method";
+
+/** A call would lose data that this code does not read. Newer code can run it. */
+export class NeedsNewerCode extends TypeError {}
+
+function overwritten(name: string): NeedsNewerCode {
+  const cause = `it changes ${name}, which the schema reads as another value than the saved one`;
+  return new NeedsNewerCode(`the turn is not saved, because ${cause}: deploy code that reads it`);
+}
 
 /** A field of an object that a schema has left out or replaced. */
 interface Difference {
@@ -64,20 +68,23 @@ export function loadWithSchema(schema: Schema, saved: Fields, warn: Warn): Loade
   const { state, differences } = readSaved(schema, saved, "the saved state");
   const replaced = differences.filter(({ isUnknown }) => !isUnknown);
   for (const { name, isUnknown } of differences) warn(name, isUnknown ? UNREAD : KEPT);
-  for (const difference of replaced) mark(difference, warn);
+  const assigned: string[] = [];
+  for (const difference of replaced) mark(difference, assigned);
   const before = differences.length ? objectsIn(state) : undefined;
   const save = (left: Marked) => {
     if (left !== state) keepTopLevel(state, left, differences);
     const json = stateToJson(left);
-    if (before) warnOfDropped(differences, before, objectsIn(left), warn);
+    if (assigned[0] !== undefined) throw overwritten(assigned[0]);
+    const nested = differences.filter(({ holder }) => holder !== state);
+    if (before) refuseReplaced(nested, before, objectsIn(left));
     const differenceAfter = (text: string) =>
       firstDifference(JSON.parse(json), read(schema, JSON.parse(text), "state").state, []);
     if (replaced.length) {
-      const restored = stringify(withSavedValues(left, warn));
+      const restored = stringify(withSavedValues(left));
       if (succeeds(() => !differenceAfter(restored))) return restored;
-      for (const { name } of replaced) warn(`the changed ${name}`, OVERWRITTEN);
     }
     const changed = differenceAfter(json);
+    if (!changed && replaced[0]) throw overwritten(replaced[0].name);
     if (!changed) return json;
     const remedy = "save a value that the schema puts out unchanged";
     throw new TypeError(`${pathName("state", changed)} would be read differently: ${remedy}`);
@@ -183,12 +190,15 @@ function isReplaced(a: unknown, b: unknown): boolean {
   return a.some((item, index) => isReplaced(item, b[index]));
 }
 
-/** Notes a replaced value at its object, until any value is assigned, even the fallback itself. */
-function mark({ holder, name, key, given }: Difference, warn: Warn): void {
+/**
+ * Notes a replaced value at its object, until any value is assigned, even the fallback itself. A
+ * new list or object may be derived from the replaced one, so its name is added to `assigned`.
+ */
+function mark({ holder, name, key, given }: Difference, assigned: string[]): void {
   const [marked, value] = [holder as Marked, holder[key]];
   marked[REPLACED] = new Map(marked[REPLACED]).set(key, { name, given, shown: stringify(value) });
   const set = (next: unknown) => {
-    if (value && typeof value === "object") warn(`the changed ${name}`, OVERWRITTEN);
+    if (value && typeof value === "object") assigned.push(name);
     marked[REPLACED] = new Map([...(marked[REPLACED] ?? [])].filter(([each]) => each !== key));
     define(holder, key, next);
   };
@@ -204,8 +214,8 @@ function keepTopLevel(loaded: Marked, left: Marked, differences: Difference[]): 
 }
 
 /** Returns a copy that has the saved form of each replaced value that the turn has left alone. */
-function withSavedValues(value: unknown, warn: Warn): unknown {
-  if (Array.isArray(value)) return value.map((item) => withSavedValues(item, warn));
+function withSavedValues(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withSavedValues);
   if (!isPlainObject(value)) return value;
   const entries = Object.entries(value).map(([key, part]) => {
     const replaced = (value as Marked)[REPLACED]?.get(key);
@@ -215,25 +225,39 @@ function withSavedValues(value: unknown, warn: Warn): unknown {
     if (replaced && Array.isArray(part) && Array.isArray(replaced.given)) {
       const given: unknown[] = replaced.given;
       if (stringify(part.slice(0, given.length)) === replaced.shown) {
-        return [key, given.concat(withSavedValues(part.slice(given.length), warn))];
+        return [key, given.concat(withSavedValues(part.slice(given.length)))];
       }
     }
-    if (replaced && typeof part === "object") warn(`the changed ${replaced.name}`, OVERWRITTEN);
-    return [key, withSavedValues(part, warn)];
+    if (replaced && part && typeof part === "object") throw overwritten(replaced.name);
+    return [key, withSavedValues(part)];
   });
   return Object.fromEntries(entries);
 }
 
-/** Warns if a turn has dropped an object with kept data, and made one that lacks that data. */
-function warnOfDropped(kept: Difference[], before: Set<Fields>, after: Set<Fields>, warn: Warn) {
+/** Throws if a turn has dropped an object with kept data, and made one that lacks that data. */
+function refuseReplaced(kept: Difference[], before: Set<Fields>, after: Set<Fields>): void {
   const made: Marked[] = [...after].filter((each) => !before.has(each));
-  const dropped = kept.filter(({ holder }) => !after.has(holder));
-  const byName = new Map(dropped.map((each) => [each.name, each]));
-  for (const { holder, name, key, isUnknown } of byName.values()) {
+  const unclaimed = new Map<string, Set<Marked>>(); // by key: the copies that stand for no original
+  for (const { holder, name, key, given, isUnknown } of kept) {
+    if (after.has(holder)) continue;
+    const has = (each: Marked) => (isUnknown ? Object.hasOwn(each, key) : each[REPLACED]?.has(key));
+    const copies = unclaimed.get(key) ?? new Set(made.filter(has));
+    unclaimed.set(key, copies);
+    const isCopy = (x: Marked) => (isUnknown ? x[key] : x[REPLACED]?.get(key)?.given) === given;
+    const copy = find(copies, isCopy);
+    if (copy && copies.delete(copy)) continue;
     const resembles = (each: Fields) => Object.keys(each).some((k) => Object.hasOwn(holder, k));
-    const lacks = (each: Marked) => !(isUnknown ? Object.hasOwn(each, key) : each[REPLACED]);
-    if (made.some((each) => resembles(each) && lacks(each))) warn(`the loss of ${name}`, DROPPED);
+    if (!made.some((each) => resembles(each) && !has(each))) continue;
+    throw new NeedsNewerCode(
+      `the turn is not saved, because it replaces the object with ${name}, which this code does ` +
+        "not read: deploy code that reads it, or change the object or copy it with { ...object }",
+    );
   }
+}
+
+function find<T>(items: Iterable<T>, test: (item: T) => boolean): T | undefined {
+  for (const item of items) if (test(item)) return item;
+  return undefined;
 }
 
 function objectsIn(value: unknown, found = new Set<Fields>()): Set<Fields> {

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { entity, type Schema } from "../src/index.js";
+import { entity, type PartiError, type Schema } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 import { captureLog } from "./support.js";
 
@@ -65,6 +65,9 @@ const EDITS: ((s: State, pick: Pick) => unknown)[] = [
   (s, pick) => ([s.byKey.k1, s.last] = [s.last, s.byKey.k1 ?? fresh(pick)]),
 ];
 
+/** The indexes of the edits that construct no object, other than by a spread. */
+const IN_PLACE = [0, 1, 3, 6, 7];
+
 function picker(seed: number): Pick {
   let value = seed + 1;
   return (count) => ((value = (Math.imul(value, 1664525) + 1013904223) >>> 0) >>> 12) % count;
@@ -82,9 +85,15 @@ function release(state: Schema<State>, change: (c: { state: State }) => unknown,
   });
 }
 
+function waits(error: unknown): false {
+  assert.equal((error as PartiError).reason, "OVERLOADED", String(error));
+  return false;
+}
+
 test("after any edits of old code, new code reads each value with its own object", async (t) => {
   captureLog(t);
   const [older, newer] = [schemaOf(false), schemaOf(true)];
+  const counts = { saved: 0, waited: 0 };
   for (const seed of SEEDS) {
     const pick = picker(seed);
     const item = (id: number): Item => {
@@ -97,19 +106,31 @@ test("after any edits of old code, new code reads each value with its own object
     const sandbox = new Sandbox(New);
     await sandbox.entity(New, "a").run();
     for (let turn = pick(3); turn >= 0; turn--) {
+      let constructs = false as boolean;
       const edit = (state: State) => {
         const own = picker(1000 * seed + turn);
-        for (let count = own(3); count >= 0; count--) EDITS[own(EDITS.length)]?.(state, own);
+        for (let count = own(3); count >= 0; count--) {
+          const index = own(EDITS.length);
+          EDITS[index]?.(state, own);
+          constructs ||= !IN_PLACE.includes(index);
+        }
         // Last, because a copy cannot notice that the fallback itself is assigned to it.
-        if (own(3) === 0) state.list = state.list.map((each) => ({ ...each, n: each.n + 1 }));
+        if (own(3) !== 0) return;
+        state.list = state.list.map((each) => ({ ...each, n: each.n + 1 }));
+        constructs = true;
       };
       const Old = release(older, (c) => {
         edit(c.state);
         if (seed % 2) c.state = { list: c.state.list, byKey: c.state.byKey, last: c.state.last };
       });
       sandbox.restart(Old);
-      await sandbox.entity(Old, "a").run();
-      edit(truth);
+      const saved = await sandbox
+        .entity(Old, "a")
+        .run()
+        .then(() => true, waits);
+      assert.ok(saved || constructs, `PARTI_SEED=${seed}: an edit in place has waited`);
+      if (saved) edit(truth);
+      counts[saved ? "saved" : "waited"]++;
     }
     if (seed % 3 === 0) {
       // A release that raises the version before the newer fields return.
@@ -121,17 +142,27 @@ test("after any edits of old code, new code reads each value with its own object
     const expected = (newer as z.ZodType).parse(truth);
     assert.deepEqual(await sandbox.entity(New, "a").read(), expected, `PARTI_SEED=${seed}`);
   }
+  assert.ok(SEEDS.length === 1 || (counts.saved > 100 && counts.waited > 100));
 });
 
-test("a turn that rebuilds an object is saved, with a warning that names the field", async (t) => {
-  const log = captureLog(t);
+test("a turn that rebuilds an object waits, and one that copies it is saved", async (t) => {
+  captureLog(t);
   const New = release(schemaOf(true), (c) => (c.state.last.note = "paid"));
   const Old = release(schemaOf(false), (c) => (c.state.last = fresh(() => 1)));
   const sandbox = new Sandbox(New);
   await sandbox.entity(New, "a").run();
   sandbox.restart(Old);
-  await sandbox.entity(Old, "a").run();
-  assert.match(log.join(), /the loss of state\.last\.note is possible/);
+  const message = /replaces the object with state\.last\./;
+  await assert.rejects(sandbox.entity(Old, "a").run(), { reason: "OVERLOADED", message });
+  const Copying = release(schemaOf(false), ({ state }) => {
+    state.last = { ...state.last, n: 5 };
+    state.list.push(fresh(() => 1));
+  });
+  sandbox.restart(Copying);
+  await sandbox.entity(Copying, "a").run();
+  sandbox.restart(New);
+  const { last } = (await sandbox.entity(New, "a").read()) as State;
+  assert.deepEqual([last.n, last.note], [5, "paid"]);
 });
 
 /** Returns what is saved after one turn of a schema's code on a saved state. */
@@ -181,38 +212,29 @@ test("an upgrade drops undeclared fields only from the objects that it changes",
 });
 
 test("a schema that sorts an array gives no item the fields of another", async (t) => {
-  const log = captureLog(t);
+  captureLog(t);
   const orders = z.array(z.object({ id: z.number() })).default([]);
   const state = z.object({ orders: orders.transform((all) => all.sort((a, b) => a.id - b.id)) });
   const saved = { orders: [{ id: 2, paid: true }, { id: 1 }] };
   assert.deepEqual(await savedAfter(saved, state, () => null), saved);
-  assert.deepEqual(await savedAfter(saved, state, (s) => s.orders.pop()), { orders: [{ id: 1 }] });
-  assert.match(log.join(), /the changed state\.orders is saved as the schema has read it/);
+  await assert.rejects(
+    savedAfter(saved, state, (s) => s.orders.pop()),
+    /changes state\.orders/,
+  );
 });
 
-test("an item behind a fallback survives a push, and is otherwise lost with a warning", async (t) => {
-  const log = captureLog(t);
+test("an item behind a fallback survives a push, and any other change waits", async (t) => {
+  captureLog(t);
   const state = z.object({ roles: z.array(z.enum(["guest", "owner"]).catch("guest")).default([]) });
   const saved = { roles: ["editor"] };
   assert.deepEqual(await savedAfter(saved, state, (s) => s.roles.push("owner")), {
     roles: ["editor", "owner"],
   });
-  assert.doesNotMatch(log.join(), /the changed/);
-  await savedAfter(saved, state, (s) => (s.roles = ["owner", ...s.roles]));
-  assert.match(log.join(), /the changed state\.roles is saved as the schema has read it/);
+  const prepended = savedAfter(saved, state, (s) => (s.roles = ["owner", ...s.roles]));
+  await assert.rejects(prepended, { reason: "OVERLOADED", message: /changes state\.roles/ });
 });
 
-test("the unread fields of a large map do not suppress the warning of a loss", async (t) => {
-  const log = captureLog(t);
-  const state = z.object({ byKey: z.record(z.string(), z.object({ n: z.number() })).default({}) });
-  const byKey = Object.fromEntries([...Array(150).keys()].map((n) => [`k${n}`, { n, paid: true }]));
-  await savedAfter({ byKey }, state, (s) => (s.byKey.k0 = { n: 1 }));
-  assert.match(log.join(), /the loss of state\.byKey\.k0\.paid/);
-  assert.equal(log.length, 101);
-});
-
-test("an argument's unknown field is dropped with a warning", async (t) => {
-  const log = captureLog(t);
+test("a call waits for code that declares each field of its arguments", async () => {
   const turns = { add: (_: unknown, lines: { name: string }[]) => lines };
   const Cart = entity("Cart", {
     state: {},
@@ -220,12 +242,15 @@ test("an argument's unknown field is dropped with a warning", async (t) => {
     args: { add: [z.array(z.object({ name: z.string() }))] },
   });
   const line = { name: "tea", coupon: "half" };
-  assert.deepEqual(await new Sandbox(Cart).entity(Cart, "a").add([line]), [{ name: "tea" }]);
-  assert.match(log.join(), /add: args\[0\]\[\]\.coupon is dropped/);
+  const cart = new Sandbox(Cart).entity(Cart, "a");
+  assert.deepEqual(await cart.add([{ name: "tea" }]), [{ name: "tea" }]);
+  await assert.rejects(cart.add([line]), {
+    reason: "OVERLOADED",
+    message: /args\[0\]\[\]\.coupon/,
+  });
 });
 
-test("a waiting reminder's renamed field is dropped with a warning", async (t) => {
-  const log = captureLog(t);
+test("a reminder does not run without its renamed field", async () => {
   const Old = entity("Plan", {
     state: {},
     turns: {
@@ -242,8 +267,7 @@ test("a waiting reminder's renamed field is dropped with a warning", async (t) =
   const sandbox = new Sandbox(Old);
   await sandbox.entity(Old, "a").bill({ rebate: 30 });
   sandbox.restart(New);
-  await sandbox.advance(1000);
-  assert.match(log.join(), /bill: args\[0\]\.rebate is dropped/);
+  await assert.rejects(sandbox.advance(1000), /bill: args\[0\]\.rebate/);
 });
 
 test("the error for a saved value that a refinement refuses names a remedy that works", async () => {
