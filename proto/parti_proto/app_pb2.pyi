@@ -363,7 +363,7 @@ class FeedCounts(_message.Message):
     def __init__(self, calls: _Optional[int] = ..., failed_calls: _Optional[int] = ..., failing_key_hashes: _Optional[_Iterable[int]] = ..., connected: _Optional[_Mapping[str, bool]] = ...) -> None: ...
 
 class EntityCounts(_message.Message):
-    __slots__ = ("turns", "commits", "repeats", "busy", "due_failures", "store_failures", "fenced", "reused_ids", "call_failures", "lost_commits", "crashes", "dropped_fields", "inferred_copies", "awake", "receipt_bytes", "due_late_seconds", "due_failing", "blocked_senders", "blocked_seconds")
+    __slots__ = ("turns", "commits", "repeats", "busy", "due_failures", "store_failures", "fenced", "reused_ids", "call_failures", "lost_commits", "crashes", "dropped_fields", "awake", "receipt_bytes", "due_late_seconds", "due_failing", "blocked_senders", "blocked_seconds")
     class DueFailingEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -390,7 +390,6 @@ class EntityCounts(_message.Message):
     LOST_COMMITS_FIELD_NUMBER: _ClassVar[int]
     CRASHES_FIELD_NUMBER: _ClassVar[int]
     DROPPED_FIELDS_FIELD_NUMBER: _ClassVar[int]
-    INFERRED_COPIES_FIELD_NUMBER: _ClassVar[int]
     AWAKE_FIELD_NUMBER: _ClassVar[int]
     RECEIPT_BYTES_FIELD_NUMBER: _ClassVar[int]
     DUE_LATE_SECONDS_FIELD_NUMBER: _ClassVar[int]
@@ -409,14 +408,13 @@ class EntityCounts(_message.Message):
     lost_commits: int
     crashes: int
     dropped_fields: int
-    inferred_copies: int
     awake: int
     receipt_bytes: int
     due_late_seconds: int
     due_failing: _containers.ScalarMap[str, int]
     blocked_senders: _containers.ScalarMap[str, int]
     blocked_seconds: int
-    def __init__(self, turns: _Optional[int] = ..., commits: _Optional[int] = ..., repeats: _Optional[int] = ..., busy: _Optional[int] = ..., due_failures: _Optional[int] = ..., store_failures: _Optional[int] = ..., fenced: _Optional[int] = ..., reused_ids: _Optional[int] = ..., call_failures: _Optional[int] = ..., lost_commits: _Optional[int] = ..., crashes: _Optional[int] = ..., dropped_fields: _Optional[int] = ..., inferred_copies: _Optional[int] = ..., awake: _Optional[int] = ..., receipt_bytes: _Optional[int] = ..., due_late_seconds: _Optional[int] = ..., due_failing: _Optional[_Mapping[str, int]] = ..., blocked_senders: _Optional[_Mapping[str, int]] = ..., blocked_seconds: _Optional[int] = ...) -> None: ...
+    def __init__(self, turns: _Optional[int] = ..., commits: _Optional[int] = ..., repeats: _Optional[int] = ..., busy: _Optional[int] = ..., due_failures: _Optional[int] = ..., store_failures: _Optional[int] = ..., fenced: _Optional[int] = ..., reused_ids: _Optional[int] = ..., call_failures: _Optional[int] = ..., lost_commits: _Optional[int] = ..., crashes: _Optional[int] = ..., dropped_fields: _Optional[int] = ..., awake: _Optional[int] = ..., receipt_bytes: _Optional[int] = ..., due_late_seconds: _Optional[int] = ..., due_failing: _Optional[_Mapping[str, int]] = ..., blocked_senders: _Optional[_Mapping[str, int]] = ..., blocked_seconds: _Optional[int] = ...) -> None: ...
 
 class MemoryPiece(_message.Message):
     __slots__ = ("partition", "epoch", "size_bytes", "offset", "data")

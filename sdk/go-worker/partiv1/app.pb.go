@@ -1901,19 +1901,18 @@ func (x *FeedCounts) GetConnected() map[string]bool {
 type EntityCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Increases since the previous report.
-	Turns          uint64 `protobuf:"varint,1,opt,name=turns,proto3" json:"turns,omitempty"`
-	Commits        uint64 `protobuf:"varint,2,opt,name=commits,proto3" json:"commits,omitempty"`
-	Repeats        uint64 `protobuf:"varint,3,opt,name=repeats,proto3" json:"repeats,omitempty"`
-	Busy           uint64 `protobuf:"varint,4,opt,name=busy,proto3" json:"busy,omitempty"`
-	DueFailures    uint64 `protobuf:"varint,5,opt,name=due_failures,json=dueFailures,proto3" json:"due_failures,omitempty"`
-	StoreFailures  uint64 `protobuf:"varint,6,opt,name=store_failures,json=storeFailures,proto3" json:"store_failures,omitempty"`
-	Fenced         uint64 `protobuf:"varint,7,opt,name=fenced,proto3" json:"fenced,omitempty"`
-	ReusedIds      uint64 `protobuf:"varint,8,opt,name=reused_ids,json=reusedIds,proto3" json:"reused_ids,omitempty"`
-	CallFailures   uint64 `protobuf:"varint,21,opt,name=call_failures,json=callFailures,proto3" json:"call_failures,omitempty"`
-	LostCommits    uint64 `protobuf:"varint,36,opt,name=lost_commits,json=lostCommits,proto3" json:"lost_commits,omitempty"`
-	Crashes        uint64 `protobuf:"varint,22,opt,name=crashes,proto3" json:"crashes,omitempty"`
-	DroppedFields  uint64 `protobuf:"varint,30,opt,name=dropped_fields,json=droppedFields,proto3" json:"dropped_fields,omitempty"`
-	InferredCopies uint64 `protobuf:"varint,35,opt,name=inferred_copies,json=inferredCopies,proto3" json:"inferred_copies,omitempty"`
+	Turns         uint64 `protobuf:"varint,1,opt,name=turns,proto3" json:"turns,omitempty"`
+	Commits       uint64 `protobuf:"varint,2,opt,name=commits,proto3" json:"commits,omitempty"`
+	Repeats       uint64 `protobuf:"varint,3,opt,name=repeats,proto3" json:"repeats,omitempty"`
+	Busy          uint64 `protobuf:"varint,4,opt,name=busy,proto3" json:"busy,omitempty"`
+	DueFailures   uint64 `protobuf:"varint,5,opt,name=due_failures,json=dueFailures,proto3" json:"due_failures,omitempty"`
+	StoreFailures uint64 `protobuf:"varint,6,opt,name=store_failures,json=storeFailures,proto3" json:"store_failures,omitempty"`
+	Fenced        uint64 `protobuf:"varint,7,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	ReusedIds     uint64 `protobuf:"varint,8,opt,name=reused_ids,json=reusedIds,proto3" json:"reused_ids,omitempty"`
+	CallFailures  uint64 `protobuf:"varint,21,opt,name=call_failures,json=callFailures,proto3" json:"call_failures,omitempty"`
+	LostCommits   uint64 `protobuf:"varint,36,opt,name=lost_commits,json=lostCommits,proto3" json:"lost_commits,omitempty"`
+	Crashes       uint64 `protobuf:"varint,22,opt,name=crashes,proto3" json:"crashes,omitempty"`
+	DroppedFields uint64 `protobuf:"varint,30,opt,name=dropped_fields,json=droppedFields,proto3" json:"dropped_fields,omitempty"`
 	// Current values.
 	Awake          uint64            `protobuf:"varint,9,opt,name=awake,proto3" json:"awake,omitempty"`
 	ReceiptBytes   uint64            `protobuf:"varint,10,opt,name=receipt_bytes,json=receiptBytes,proto3" json:"receipt_bytes,omitempty"`
@@ -2036,13 +2035,6 @@ func (x *EntityCounts) GetCrashes() uint64 {
 func (x *EntityCounts) GetDroppedFields() uint64 {
 	if x != nil {
 		return x.DroppedFields
-	}
-	return 0
-}
-
-func (x *EntityCounts) GetInferredCopies() uint64 {
-	if x != nil {
-		return x.InferredCopies
 	}
 	return 0
 }
@@ -3375,7 +3367,7 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\tconnected\x18\x04 \x03(\v2#.parti.v1.FeedCounts.ConnectedEntryR\tconnected\x1a<\n" +
 	"\x0eConnectedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\xcd\x06\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\xaa\x06\n" +
 	"\fEntityCounts\x12\x14\n" +
 	"\x05turns\x18\x01 \x01(\x04R\x05turns\x12\x18\n" +
 	"\acommits\x18\x02 \x01(\x04R\acommits\x12\x18\n" +
@@ -3389,8 +3381,7 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\rcall_failures\x18\x15 \x01(\x04R\fcallFailures\x12!\n" +
 	"\flost_commits\x18$ \x01(\x04R\vlostCommits\x12\x18\n" +
 	"\acrashes\x18\x16 \x01(\x04R\acrashes\x12%\n" +
-	"\x0edropped_fields\x18\x1e \x01(\x04R\rdroppedFields\x12'\n" +
-	"\x0finferred_copies\x18# \x01(\x04R\x0einferredCopies\x12\x14\n" +
+	"\x0edropped_fields\x18\x1e \x01(\x04R\rdroppedFields\x12\x14\n" +
 	"\x05awake\x18\t \x01(\x04R\x05awake\x12#\n" +
 	"\rreceipt_bytes\x18\n" +
 	" \x01(\x04R\freceiptBytes\x12(\n" +
@@ -3404,7 +3395,7 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aA\n" +
 	"\x13BlockedSendersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x8c\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01J\x04\b#\x10$\"\x8c\x01\n" +
 	"\vMemoryPiece\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1d\n" +

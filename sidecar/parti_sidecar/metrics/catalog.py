@@ -572,8 +572,7 @@ _COUNTERS = {
     "reused_ids": "Calls of entities that reused an id with other arguments.",
     "call_failures": "Calls of entities whose method failed or timed out; not `EntityError`s.",
     "lost_commits": "Confirmed commits that the database has lost, counted for each partition.",
-    "dropped_fields": "Turns that replaced an object which had saved fields unknown to the code.",
-    "inferred_copies": "Turns that gave saved fields unknown to the code to an apparent copy.",
+    "dropped_fields": "Turns that were not saved, because they would drop newer code's fields.",
 }
 
 ENTITIES = (

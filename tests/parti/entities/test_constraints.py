@@ -1,10 +1,10 @@
-"""A constraint is either enforced, or the worker logs that it is ignored."""
+"""A constraint is enforced on arguments and changed fields, or the worker does not start."""
 
 import dataclasses
 from collections import deque
 from datetime import date
 from decimal import Decimal
-from typing import Annotated, Literal, NamedTuple, NewType, TypedDict
+from typing import Annotated, Generic, NamedTuple, NewType, TypedDict, TypeVar
 
 import msgspec
 import pydantic
@@ -12,13 +12,12 @@ import pytest
 from pydantic import Field, PositiveInt
 
 import parti
-from parti.entities._model.kinds import kind_for
-from parti.entities._model.values.codec import Codec
-from parti.entities._model.values.plain import pack
-from parti.entities._runtime.python.constraints import ignored_constraints
+from parti.entities._model.constraints import Constraints
+from parti.entities._model.values.annotations import spelled
 from parti.entities.stores.sqlite import MemoryStore
+from parti.entities.testing import Sandbox
 
-BY_HAND = "check it in a method"
+T = TypeVar("T")
 
 
 class Model(pydantic.BaseModel):
@@ -44,69 +43,115 @@ class Pair(NamedTuple):
     n: PositiveInt
 
 
-def taking(hint):
-    class Box(parti.Entity):
-        async def put(self, value: hint) -> None: ...
+@dataclasses.dataclass
+class Page(Generic[T]):
+    rows: list[T]
 
-    return kind_for(Box)
+
+@dataclasses.dataclass
+class Base:
+    pass
+
+
+@dataclasses.dataclass
+class Derived(Base):
+    n: PositiveInt
+
+
+def validated(n):
+    record = Validated(1)
+    record.n = n
+    return record
 
 
 @pytest.mark.parametrize(
-    ("hint", "wrong", "advice"),
+    ("hint", "right", "wrong"),
     [
-        (PositiveInt, 0, "Meta(gt=0)"),
-        (PositiveInt | None, 0, "Meta(gt=0)"),
-        (Annotated[int | None, Field(ge=0)], -1, "Meta(ge=0)] | None"),
-        (dict[str, list[PositiveInt]], {"a": [0]}, "Meta(gt=0)"),
-        (NewType("Count", PositiveInt), 0, "Meta(gt=0)"),
-        (pydantic.conint(ge=1, le=5, multiple_of=2), 7, "Meta(ge=1, le=5, multiple_of=2)"),
-        (pydantic.constr(pattern="^a"), "b", "Meta(pattern='^a')"),
-        (Annotated[str, Field(pattern="^a")], "b", "Meta(pattern='^a')"),
-        (Annotated[list[Model], Field(min_length=1)], [], "Meta(min_length=1)"),
-        (Annotated[int, Field(gt=0, lt=9), msgspec.Meta(gt=0)], 9, "Meta(lt=9)"),
-        *((record, {"n": 0}, f"{record.__name__}.n") for record in (Tree, Row, Validated)),
-        (Pair, [0], "Pair.n"),
-        (Annotated[Decimal, Field(gt=0)], "0", BY_HAND),
-        (Annotated[date, Field(gt=date(2030, 1, 1))], "2020-01-01", BY_HAND),
-        (pydantic.condecimal(decimal_places=0), "0.5", BY_HAND),
-        (pydantic.constr(pattern=r"^\p{L}"), "1", BY_HAND),
-        (pydantic.conint(gt=0, lt=2**70), 0, BY_HAND),
-        (pydantic.FiniteFloat, float("inf"), BY_HAND),
-        (pydantic.EmailStr, "nobody", BY_HAND),
-        (pydantic.FutureDate, "2020-01-01", BY_HAND),
-        (Annotated[str, pydantic.AfterValidator(int)], "x", BY_HAND),
-        (Annotated[deque[int], msgspec.Meta(max_length=1)], [1, 2], BY_HAND),
-        (Annotated[int, msgspec.Meta(gt=0)], 0, ""),
-        (Annotated[PositiveInt, msgspec.Meta(gt=0)], 0, ""),
-        (Annotated[int, Field(description="a count"), "a note"], "x", ""),
-        (list[Model], [{"n": 0}], ""),
-        (Literal["a"], "b", ""),
-        (pydantic.StrictInt, "1", ""),
-        (pydantic.AwareDatetime, "2030-01-01T00:00:00", ""),
+        (PositiveInt, 1, 0),
+        (PositiveInt | None, None, 0),
+        (PositiveInt | pydantic.NegativeInt | str, -1, 0),
+        (pydantic.PositiveFloat | None, 1, 0),
+        (Annotated[int | None, Field(ge=0)], None, -1),
+        (dict[str, list[PositiveInt]], {"a": [1]}, {"a": [1, 0]}),
+        (dict[PositiveInt, int], {1: 0}, {0: 1}),
+        (tuple[int, PositiveInt], (0, 1), (1, 0)),
+        (NewType("Count", PositiveInt), 1, 0),
+        (pydantic.conint(ge=1, le=5, multiple_of=2), 4, 3),
+        (pydantic.constr(pattern=r"^\p{L}"), "ä", "1"),
+        (Annotated[list[Model], Field(min_length=1)], [Model(n=1)], []),
+        (Annotated[int, Field(gt=0, lt=9), msgspec.Meta(gt=0)], 8, 9),
+        (Tree, Tree(1, [Tree(1)]), Tree(1, [Tree(0)])),
+        (Row, {"n": 1}, {"n": 0}),
+        (Validated, validated(1), validated(0)),
+        (Pair, Pair(1), Pair(0)),
+        (Page[PositiveInt], Page([1]), Page([0])),
+        (Base, Derived(1), Derived(0)),
+        (Annotated[Decimal, Field(gt=0)], Decimal("0.1"), Decimal(0)),
+        (Annotated[date, Field(gt=date(2030, 1, 1))], date(2031, 1, 1), date(2020, 1, 1)),
+        (pydantic.condecimal(decimal_places=0), Decimal(1), Decimal("0.5")),
+        (pydantic.FiniteFloat, 1.5, float("inf")),
+        (pydantic.FutureDate, date(9000, 1, 1), date(2020, 1, 1)),
+        (Annotated[str, pydantic.AfterValidator(str.lower)], "x", "X"),
+        (Annotated[deque[int], msgspec.Meta(max_length=1)], deque([1]), deque([1, 2])),
     ],
 )
-def test_a_warning_is_given_exactly_if_a_wrong_value_passes(hint, wrong, advice):
-    warnings, codec = [*ignored_constraints(taking(hint))], Codec(hint, "it")
-    assert [advice in x for x in warnings] == [True] * bool(advice), warnings
-    if advice:
-        codec.unpack(pack(wrong))
-    else:
-        with pytest.raises(msgspec.ValidationError):
-            codec.unpack(pack(wrong))
+def test_only_a_new_violation_is_refused(hint, right, wrong):
+    constraints = Constraints("it", spelled(hint).plain, None, lambda _: False)
+    assert not constraints.problems
+    constraints.check(right)
+    constraints.check(wrong, lambda: wrong)
+    with pytest.raises(TypeError, match="it cannot have"):
+        constraints.check(wrong, lambda: right)
 
 
-def test_only_a_worker_logs_them_and_names_each_place(caplog):
+@pytest.mark.parametrize(
+    "hint", [Annotated[int, Field(description="a count"), msgspec.Meta(gt=0)], list[Model], int]
+)
+def test_what_decoding_enforces_is_not_checked_again(hint):
+    assert not Constraints("it", hint, None, lambda _: False)
+
+
+def test_a_worker_does_not_start_with_a_conversion():
     class Box(parti.Entity):
-        size: PositiveInt = 1
-        history: parti.Log[PositiveInt]
+        async def put(self, names: list[pydantic.constr(to_lower=True)]) -> None: ...
 
-        async def put(self, a: PositiveInt, b: int = Field(1, gt=0)) -> PositiveInt: ...
+    with pytest.raises(TypeError, match=r"argument names of Box\.put.*to_lower"):
+        parti.EntityWorker(Box, store=MemoryStore(), address="127.0.0.1:1")
 
-        @pydantic.validate_call
-        async def checked(self, c: PositiveInt) -> None: ...
 
-    kind_for(Box)
-    assert not caplog.messages
-    parti.EntityWorker(Box, store=MemoryStore(), address="127.0.0.1:1")
-    places = ("Box.size", "Box.history", "argument a", "argument b", "result of Box.put")
-    assert all(x in y for x, y in zip(places, caplog.messages, strict=True))
+def box_of(number):
+    class Box(parti.Entity):
+        sizes: list[number] = []
+        label: str = Field("a", max_length=2)
+        history: parti.Log[number]
+
+        async def take(self, size: number) -> None: ...
+
+        async def put(self, place: str, size: int) -> list[int]:
+            if place == "field":
+                self.sizes.append(size)
+            elif place == "default":
+                self.label = "a" * (2 - size + 1)
+            elif place == "log":
+                self.history.append(size)
+            else:
+                self.tell(Box.take, self.key, size)
+            return self.sizes
+
+    return Box
+
+
+@pytest.mark.slow
+async def test_each_place_refuses_a_new_violation_and_a_saved_one_stays():
+    lax, strict = box_of(int), box_of(PositiveInt)
+    async with Sandbox(lax) as box:
+        await box.entity(lax, "k").put("field", -1)
+        await box.restart(strict)
+        entity = box.entity(strict, "k")
+        await entity.take(1)
+        with pytest.raises(parti.NotExecuted, match=r"size of Box\.take cannot have -5"):
+            await entity.take(-5)
+        for place in ("field", "default", "log", "tell"):
+            with pytest.raises(parti.HandlerFailed, match="cannot have"):
+                await entity.put(place, -1)
+            assert await entity.put(place, 1) == [-1, 1]

@@ -1,5 +1,6 @@
 """A change of an application's classes keeps every saved value with its own object and class."""
 
+import contextlib
 import dataclasses
 import functools
 import sys
@@ -19,9 +20,12 @@ import pytest
 
 import parti
 from parti.entities._model.kinds import kind_for
+from parti.entities._model.unknown_fields import UnknownFieldsError
 from parti.entities.testing import Sandbox
 from tests.parti.entities import evolution
+from tests.parti.entities.evolution import WaitsError, impatient
 from tests.parti.entities.round_trips import edited, kind_of, loaded, pack, saved, unpack
+from tests.support.waiting import until
 
 SEEDS = 100
 
@@ -29,9 +33,9 @@ SEEDS = 100
 @pytest.mark.slow
 async def test_generated_releases_keep_the_rules():
     results = await evolution.run(0, SEEDS)
-    broken = [(case.seed, verdict) for case, verdict, allowed in results if not allowed]
+    broken = [(case.seed, case.broken) for case, _ in results if case.broken]
     assert not broken, "replay with: python -m tests.parti.entities.evolution SEED SEED+1"
-    assert {verdict for _, verdict, _ in results} == {"right", "lost", "refused"}
+    assert {verdict for _, verdict in results} == {"right", "waited", "refused"}
 
 
 def record(name, *fields):
@@ -93,18 +97,16 @@ async def test_an_argument_of_a_member_that_the_worker_lacks_is_refused():
             await box.entity(ledger(In | Out | Back), "k").book(Back(1, "broken"))
 
 
-async def test_an_attribute_that_an_argument_loses_is_logged(caplog):
-    async with Sandbox(ledger(In)) as box:
-        await box.entity(ledger(In), "k").book(In(1))
-        assert "drops" not in caplog.text
-        await box.entity(ledger(NotedIn), "k").book(NotedIn(1, "rent"))
-    assert "the argument entry of Ledger.book has `note`" in caplog.text
-
-
 def test_a_member_is_not_taken_for_its_twin_after_it_gained_a_required_field():
     twin = record("Twin")
     with pytest.raises(TypeError, match="account"):
         loaded(record("In", "account") | twin, saved(In | twin, In(1)))
+
+
+def test_a_member_that_omits_its_newer_default_is_read_after_a_rollback():
+    tagged = record("In", "tag=")
+    data = edited(list[Out | tagged], saved(list[Out | In], [In(1)]), lambda _: None)
+    assert loaded(list[Out | In], data) == [In(1)]
 
 
 def row(name, letters):
@@ -174,7 +176,7 @@ def test_the_only_annotated_class_can_move_although_a_subclass_has_its_name():
 
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("copies", [False, True])
-async def test_unknown_fields_follow_an_object_into_a_log_or_the_loss_is_counted(copies):
+async def test_unknown_fields_follow_an_object_into_a_log_and_a_copy_waits(copies):
     def desk(cls):
         class Desk(parti.Entity):
             waiting: list[cls | Out] = []
@@ -197,11 +199,14 @@ async def test_unknown_fields_follow_an_object_into_a_log_or_the_loss_is_counted
     async with Sandbox(new) as box:
         await box.entity(new, "k").add()
         await box.restart(old)
-        await box.entity(old, "k").finish()
+        with pytest.raises(WaitsError, match="`note`") if copies else contextlib.nullcontext():
+            await impatient(box, old).finish()
         assert box.worker.entity_counts.dropped_fields == copies
-        assert await box.entity(old, "k").read() == [In(1)]
+        assert await box.entity(old, "k").read() == ([] if copies else [In(1)])
         await box.restart(new)
-        assert await box.entity(new, "k").read() == [NotedIn(1, "" if copies else "rent")]
+        if copies:
+            await box.entity(new, "k").finish()
+        assert await box.entity(new, "k").read() == [NotedIn(1, "rent")]
 
 
 def test_an_aliased_field_that_older_code_kept_is_not_reported_as_unread():
@@ -295,50 +300,46 @@ async def test_a_load_needs_no_write_and_a_list_keeps_its_classes_as_a_log(store
 
 
 @pytest.mark.slow
-async def test_an_argument_with_equal_texts_inherits_nothing_and_the_loss_is_counted():
+async def test_a_replacing_tell_waits_for_newer_code_and_a_stream_fails():
     def desk(cls):
         class Desk(parti.Entity):
             order: cls | None = None
 
-            async def put(self, order):
-                self.order, before = order, self.order
-                return before
+            async def put(self, cents: int) -> None:
+                self.order = dataclasses.replace(self.order or cls(0, "rent"), cents=cents)
 
-            put.__annotations__ = {"order": cls, "return": cls | None}
+            async def later(self) -> None:
+                self.tell(Desk.put, self.key, 2)
+
+            async def each(self) -> AsyncIterator[int]:
+                yield 3
+                await self.put(3)
+
+            async def read(self) -> str:
+                return repr(self.order)
 
         return Desk
 
-    # pydantic's parser gives equal short texts the same identity.
-    old = model("Order", status=(str, "open"), shop=str)
-    new = model("Order", status=(str, "open"), shop=str, paid=(bool, False))
-    async with Sandbox(desk(new)) as box:
-        await box.entity(desk(new), "k").put(new(shop="north", paid=True))
-        await box.restart(desk(old))
-        await box.entity(desk(old), "k").put(old(shop="north"))
-        assert box.worker.entity_counts.dropped_fields == 1
-        await box.restart(desk(new))
-        assert not (await box.entity(desk(new), "k").put(new(shop=""))).paid
+    old, new = desk(In), desk(NotedIn)
+    async with Sandbox(new) as box:
+        await box.entity(new, "k").put(1)
+        await box.restart(old)
+        with pytest.raises(parti.HandlerFailed, match="`note`"):
+            _ = [chunk async for chunk in box.entity(old, "k").each()]
+        await box.entity(old, "k").later()
+        await until(lambda: box.worker.entity_counts.dropped_fields > 1)
+        await box.restart(new)
+        await box.advance(60)
+        assert await box.entity(new, "k").read() == "In(cents=2, note='rent')"
 
 
-def test_a_copy_with_values_of_two_objects_inherits_from_neither():
-    old, new = record("Line", "name", "shop"), record("Line", "name", "shop", "note=")
-
-    def mix(lines):
-        lines[0] = dataclasses.replace(lines[1], shop=lines[0].shop)
-
-    data = saved(list[new], [new(1, "ann", "north", "a"), new(2, "bob", "south", "b")])
-    assert [x.note for x in loaded(list[new], edited(list[old], data, mix))] == ["", "b"]
-
-
-def test_the_unknown_keys_of_a_typed_dict_follow_it_and_its_copies():
+def test_the_unknown_keys_of_a_typed_dict_follow_it_but_not_a_copy():
     old = TypedDict("Row", {"name": str})  # noqa: UP013 - two classes of one name
-
-    def change(rows):
-        rows[:] = [{"name": "ann"}, {**rows[1]}, rows[0]]
-
     rows = [{"name": "ann", "age": 1}, {"name": "bob", "age": 2}]
-    data = edited(list[old], pack({"value": rows}), change)
-    assert unpack(data)["value"] == [{"name": "ann"}, *reversed(rows)]
+    data = edited(list[old], pack({"value": rows}), lambda x: x.insert(0, {"name": "ann"}))
+    assert unpack(data)["value"] == [{"name": "ann"}, *rows]
+    with pytest.raises(UnknownFieldsError, match="`age`"):
+        edited(list[old], data, lambda x: x.append({**x.pop()}))
 
 
 def test_unknown_fields_follow_their_objects_beneath_a_serializer_that_sorts():
@@ -377,13 +378,12 @@ def test_a_union_within_an_unknown_field_keeps_its_table():
     assert loaded(newer, data) == newer(3, Out(2, "rent"))
 
 
-def test_unknown_data_without_an_owner_stays_until_its_field_changes(caplog):
+def test_unknown_data_without_an_owner_stays_and_its_field_cannot_change():
     hint = list[msgspec.defstruct("Row", [("x", int)], array_like=True)]
     data = pack({"value": [[1, "newer"]]})
     assert edited(hint, data, lambda _: None) == data
-    assert "dropped" not in caplog.text
-    assert loaded(hint, edited(hint, data, lambda rows: setattr(rows[0], "x", 2)))[0].x == 2
-    assert "Box dropped a part of value" in caplog.text
+    with pytest.raises(UnknownFieldsError, match=r"Box\.value"):
+        edited(hint, data, lambda rows: setattr(rows[0], "x", 2))
 
 
 def test_an_entry_has_field_names_only_for_its_own_members():

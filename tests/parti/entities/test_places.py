@@ -110,8 +110,7 @@ async def test_a_value_arrives_equal_in_every_place(name, monkeypatch, caplog):
         await box.advance(60)
         await entity.report("after a raised version")
         logged = [x.message for x in caplog.records if x.name == "parti.entities"]
-        assert bool(logged) == (name in {"past", "positive"}), logged
-        assert all("constraint" in line for line in logged), logged
+        assert not logged
         if typed is not NOT_JSON:
             await command(box, "call", "Holder", "typed", "got", "command line", typed)
             shown = json.loads(await command(box, "show", "Holder", "typed", "-o", "json"))
@@ -181,11 +180,6 @@ def test_a_refusal_names_the_field_and_the_reason(hint, value, reason):
 )
 def test_a_field_of_pydantic_gives_its_default(default, expected):
     assert kind_of(str, default).state.defaults() == {"value": expected}
-
-
-def test_the_constraints_of_a_default_are_reported_as_ignored(caplog):
-    kind_of(str, pydantic.Field("guest", max_length=9))
-    assert "Box.value are ignored" in caplog.text
 
 
 @pytest.mark.parametrize("default", [pydantic.Field(), attrs.field(), msgspec.field(default="a")])

@@ -223,13 +223,13 @@ def _renamed(data):
 
 
 @pytest.mark.parametrize("order", [(1, 0), (1,)])
-def test_a_constructed_object_has_no_unknown_data_and_the_loss_is_logged(order, caplog):
+def test_a_turn_that_rebuilds_objects_with_unknown_data_is_not_saved(order):
     def edit_and_move(lines):
         lines[:] = [Line(lines[at].name, 5) for at in order]
 
     data = saved(list[NotedLine], [NotedLine("a", 0, "1"), NotedLine("b", 0, "2")])
-    assert b"note" not in edited(list[Line], data, edit_and_move)
-    assert "Box dropped a Line" in caplog.text
+    with pytest.raises(TypeError, match="replaces a Line of Box"):
+        edited(list[Line], data, edit_and_move)
 
 
 @pytest.mark.slow

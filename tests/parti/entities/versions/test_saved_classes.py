@@ -191,7 +191,7 @@ async def test_upgrade_sees_a_renamed_attribute_and_keeps_the_class(release, def
 
 
 @pytest.mark.slow
-async def test_an_inferred_copy_is_reported_and_a_new_version_prevents_it(release, caplog):
+async def test_a_turn_that_replaces_an_object_with_a_newer_field_waits(release):
     before, after = both("""
         @dataclass
         class Invoice:
@@ -202,15 +202,10 @@ async def test_an_inferred_copy_is_reported_and_a_new_version_prevents_it(releas
     """)
     pay, renew = "self.last = Invoice('ann', True)", "self.last = Invoice(self.last.customer)"
     async with Sandbox(kind := release(after)) as box:
-        await box.entity(kind, "careless").run(pay)
-        await box.restart(typed := release(after, previous=before))
-        await box.entity(kind, "typed").run(pay)
+        await box.entity(kind, "k").run(pay)
         await box.restart(release(before))
-        await box.entity(kind, "careless").run(renew)
-        assert box.worker.entity_counts.inferred_copies == 1
-        assert "replaced a Invoice" in caplog.text
-        renewing = asyncio.ensure_future(box.entity(kind, "typed").run(renew))
+        renewing = asyncio.ensure_future(box.entity(kind, "k").run(renew))
         await until(lambda: box.worker.entity_counts.busy)
-        await box.restart(typed)
+        await box.restart(release(after))
         await renewing
-        assert await box.entity(kind, "typed").show("last") == "Invoice(customer='ann', paid=False)"
+        assert await box.entity(kind, "k").show("last") == "Invoice(customer='ann', paid=False)"

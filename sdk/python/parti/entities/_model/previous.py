@@ -238,7 +238,7 @@ class Step:
             text = f"version {self._old.version} has removed that method"
             raise TypeError(f"the call is for an earlier {method.title}, and {text}")
         with self.conversion.reading_old():
-            args, kwargs = old.read(call, msgpack=True)
+            args, kwargs = old.read(call, msgpack=True, may_drop=True)  # checked below
         if not old.is_older(call):
             for (codec, forms), value in zip(
                 old.forms_in(call), [*args, *kwargs.values()], strict=True

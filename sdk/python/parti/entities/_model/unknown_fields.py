@@ -6,10 +6,14 @@ from operator import is_
 
 from parti.entities._model import saved_fields
 from parti.entities._model.state import StateCodec, Values
-from parti.entities._model.values.codec import Codec, Forms, warn_once
+from parti.entities._model.values.codec import Codec, Forms
 from parti.entities._model.values.located import objects_in
 from parti.entities._model.values.owners import Owners
 from parti.entities._model.values.unions import names_in
+
+
+class UnknownFieldsError(TypeError):
+    """A turn would lose saved data that this code does not read. Newer code can run it."""
 
 
 class UnknownFields:
@@ -30,8 +34,6 @@ class UnknownFields:
             if codec.codecs[name].unread(stored.plain, noted):
                 self._unowned.add(name)
         self._entries: list[object] = []  # what the turn has appended to logs
-        self.dropped = False  # the turn has lost unknown data, perhaps by mistake
-        self.inferred_copy = False  # it has given unknown data to a new object, perhaps by mistake
 
     def entry_form(self, codec: Codec, entry: object, data: bytes) -> bytes | None:
         """Return the data of a log's new entry with its unknown fields, or None if it has none."""
@@ -41,19 +43,19 @@ class UnknownFields:
         return saved_fields.joined({name: found}) if found else None
 
     def saved_form(self, values: Values, state: bytes) -> tuple[bytes, bytes]:
-        """Return the bytes to save for the turn's state, and the unknown data for the next turn."""
+        """Return the bytes to save for the turn's state, and the unknown data for the next turn.
+
+        Raises UnknownFieldsError if the turn has replaced an object that has such data.
+        """
         codecs = self._codec.codecs
         forms = saved_fields.split(state, self._codec.name)
         kept = {name: one for name, one in self._stored.items() if name not in codecs}
         if self._objects:
-            for cls in self._owners.follow_copies([values[x] for x in codecs], self._entries):
-                self._warn(f"a {cls.__name__}", "and made a new one", "change or copy the object")
-            for cls in self._owners.copied:
-                self.inferred_copy = True
-                warn_once(
-                    f"a turn of {self._codec.name} replaced a {cls.__name__} by one that shares a "
-                    "value with it. The new one counts as a copy, and keeps the saved fields that "
-                    "this code does not read: if it is another object, correct these fields"
+            if replaced := self._owners.replaced([self._entries, *(values[x] for x in codecs)]):
+                raise UnknownFieldsError(
+                    f"the turn replaces a {replaced[0].__name__} of {self._codec.name} that has "
+                    f"the saved field `{replaced[1]!s:.80}`, which this code does not declare: "
+                    "deploy code that declares it, or edit the object in place"
                 )
             for name in codecs:
                 if found := self._with_unknown(name, values[name], forms[name]):
@@ -67,7 +69,10 @@ class UnknownFields:
         if is_same and all(map(is_, objects_in(value), self._objects[name])):
             return self._stored[name]
         if name in self._unowned:
-            self._warn(f"a part of {name}", "by changing it", "declare them")
+            raise UnknownFieldsError(
+                f"the turn changes {self._codec.name}.{name}, which has saved data that this code "
+                "does not declare: deploy code that declares it"
+            )
         return self._with_owned(self._codec.codecs[name], value, forms)
 
     def _with_owned(self, codec: Codec, value: object, forms: Forms) -> Forms | None:
@@ -85,10 +90,3 @@ class UnknownFields:
                 plain, self._owners.into_exact(value, forms.exact or codec.exact_form(value))
             )
         return Forms(plain, members=codec.unions.extended(tables))
-
-    def _warn(self, what: str, how: str, remedy: str) -> None:
-        self.dropped = True
-        warn_once(
-            f"a turn of {self._codec.name} dropped {what} with saved fields that this code does "
-            f"not read, {how}: to keep such fields, {remedy}"
-        )

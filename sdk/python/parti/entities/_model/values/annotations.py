@@ -33,6 +33,7 @@ FAILURES: Final = (AttributeError, NameError, RecursionError, SyntaxError, TypeE
 _ALIAS: Final = getattr(typing, "TypeAliasType", None)
 _TYPING_MODULES: Final = ("types", "typing", "typing_extensions")
 _CLASS_VAR: Final = re.compile(r"(\w+\.)*ClassVar\b")
+_SHARED: Final = re.compile(r"\b(ClassVar|Final)\b")
 # Linters move these imports under TYPE_CHECKING, and only their arguments matter here.
 _STREAMS: Final = {
     x.__name__: x for x in (abc.AsyncIterator, abc.AsyncIterable, abc.AsyncGenerator)
@@ -108,6 +109,12 @@ def of_entity(cls: type) -> dict[str, Spelled]:
     """Return the annotations of an entity's fields and logs; raise NameError for a missing name."""
     found = {x: y for x, y in _declared(spelled(cls).plain).items() if not x.startswith("_")}
     return _checked(found, written(cls))
+
+
+def declared_as_shared(cls: type) -> set[str]:
+    """Return the names that a class or a base annotates as `ClassVar` or `Final`, unevaluated."""
+    declared = (item for base in cls.__mro__ for item in _raw(base).items())
+    return {name for name, raw in declared if _SHARED.search(str(raw))}
 
 
 def of_function(function: Any, cls: type = object) -> dict[str, Spelled]:

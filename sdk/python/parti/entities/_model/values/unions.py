@@ -111,7 +111,7 @@ class Written:
         for name, keys in self._candidates(raw, place):
             if named := [option for option in maps_among(own) if _member(option)[0] == name]:
                 found += named
-                if keys is not None and not _has_required(raw, named[0].cls):
+                if keys is not None and not _has_required({*raw, *keys}, named[0].cls):
                     break  # it fails because the class has changed, so no later member is meant
             elif not found and name not in self._own_names[place]:
                 return self._renamed(name, place, own)
@@ -174,9 +174,9 @@ def _alike(saved: list[Member], own: list[tuple[str, list[str] | None]]) -> bool
     return saved == own or saved[-1] == _digest(own)
 
 
-def _has_required(raw: dict[Any, Any], cls: type) -> bool:
+def _has_required(keys: set[Any], cls: type) -> bool:
     declared = (records.fields(cls) or {}).items()
-    return all(x.key in raw or name in raw for name, x in declared if x.required)
+    return all(x.key in keys or name in keys for name, x in declared if x.required)
 
 
 def _need_table(classes: list[Any]) -> bool:

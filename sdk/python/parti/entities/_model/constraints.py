@@ -1,0 +1,220 @@
+"""Enforces the constraints in annotations that decoding ignores, such as pydantic's `PositiveInt`.
+
+msgspec decodes everything outside of pydantic models, and knows only `msgspec.Meta`. The others are
+checked after decoding, and only on new values, so that a value which is saved already still loads.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from types import UnionType
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    Literal,
+    NotRequired,
+    Required,
+    Union,
+    get_args,
+    get_origin,
+)
+
+import msgspec
+
+from parti.entities._model.values import records
+from parti.entities._model.values.annotations import target
+from parti.entities._model.values.compare import CONTAINERS
+from parti.entities._model.values.decoding import Reader
+from parti.entities._model.values.exact import descendants
+from parti.entities._model.values.hints import entry_hints, item_hints, members, options, stands_for
+from parti.entities._model.values.rejections import REJECTIONS
+from parti.entities._model.versions.described import declarations_of
+
+# The constraints that pydantic and msgspec both have, under the same names.
+_COMMON: Final = ("gt", "ge", "lt", "le", "multiple_of", "min_length", "max_length", "pattern")
+_CHECKS: Final = (
+    *_COMMON,
+    *("max_digits", "decimal_places", "uuid_version", "path_type", "allowed_schemes", "ascii_only"),
+)
+_CONVERSIONS: Final = ("strip_whitespace", "to_lower", "to_upper")
+_UNCHECKED_MARKERS: Final = ("Email", "Past", "Future")
+
+Rule = Callable[[Any], str]  # returns why it rejects a value, or ""
+
+
+class Constraints:
+    """The constraints within the annotation of one field, log or parameter.
+
+    The object is false if there are none. `problems` names those that cannot be enforced.
+    """
+
+    def __init__(
+        self, title: str, hint: Any, default: Any, is_library: Callable[[str], bool]
+    ) -> None:
+        self.problems: list[str] = []
+        self._title = title
+        self._is_library = is_library
+        self._hint = _with_default(hint, default)
+        # These are keyed by an annotation's id. `_seen` keeps the annotations and so their ids.
+        self._rules: dict[int, Rule] = {}
+        self._targets: dict[int, Any] = {}
+        self._seen: dict[int, Any] = {}
+        self._fields: dict[Any, dict[str, Any]] = {}  # by record class, or by its generic alias
+        self._find(self._hint, title)
+
+    def __bool__(self) -> bool:
+        return bool(self._rules)
+
+    def check(self, value: Any, before: Callable[[], Any] | None = None) -> None:
+        """Raise TypeError for a violation, unless the value that `before` returns has it too."""
+        found = Counter(self._violations(value, self._hint, ""))
+        if found and before is not None:
+            found -= Counter(self._violations(before(), self._hint, ""))
+        for place, shown, why in found:
+            raise TypeError(f"{self._title} cannot have {shown:.80}{place}: {why}")
+
+    def _find(self, hint: Any, place: str) -> None:
+        if id(hint) in self._seen:
+            return
+        self._seen[id(hint)] = hint
+        try:
+            if rule := _rule(hint):
+                self._rules[id(hint)] = rule
+        except Exception as error:  # noqa: BLE001 - pydantic has no common base of its errors
+            remedy = "remove it and check the value in a method, or use a pydantic model"
+            self.problems.append(f"a constraint of {place} cannot be enforced ({error}): {remedy}")
+        origin = get_origin(hint)
+        for part in get_args(hint)[
+            : 0 if origin is Literal else 1 if origin is Annotated else None
+        ]:
+            self._find(part, place)
+        cls = origin or hint
+        if not isinstance(cls, type):
+            if hasattr(cls, "__value__"):  # an alias that contains itself
+                self._find(self._targets.setdefault(id(hint), target(hint)), place)
+        elif not (records.is_model(cls) or self._is_library(cls.__module__)):
+            for one in (hint, *(descendants(cls) if records.is_record(cls) else ())):
+                self._find_in_fields(one)
+
+    def _find_in_fields(self, hint: Any) -> None:
+        cls = get_origin(hint) or hint
+        if (declared := declarations_of(cls)) and _key(hint) not in self._fields:
+            filled = members(hint)
+            fields = self._fields[_key(hint)] = {
+                name: _with_default(filled.get(name, one.hint), one.default)
+                for name, one in declared.items()
+            }
+            for name, one in fields.items():
+                self._find(one, f"{cls.__name__}.{name}")
+
+    def _violations(self, value: Any, hint: Any, place: str) -> Iterator[tuple[str, str, str]]:
+        """Yield the place, the value and the reason of each violation."""
+        if value is None:
+            return
+        if (rule := self._rules.get(id(hint))) and (why := rule(value)):
+            yield place, repr(value), why
+        origin, args = get_origin(hint), get_args(hint)
+        if origin in (Annotated, Required, NotRequired):
+            yield from self._violations(value, args[0], place)
+        elif origin in (Union, UnionType):
+            found = [[*self._violations(value, x, place)] for x in args if _may_be(value, x)]
+            yield from found[0] if found and all(found) else ()
+        elif isinstance(origin or hint, type):
+            for part, inner, where in self._parts(value, hint, place):
+                yield from self._violations(part, inner, where)
+        elif id(hint) in self._targets:
+            yield from self._violations(value, self._targets[id(hint)], place)
+
+    def _parts(self, value: Any, hint: Any, place: str) -> Iterator[tuple[Any, Any, str]]:
+        cls = get_origin(hint) or hint
+        is_subclass = type(value) is not cls and type(value) in self._fields
+        if fields := self._fields.get(type(value) if is_subclass else _key(hint)):
+            for name, inner in fields.items():
+                part = value.get(name) if isinstance(value, dict) else getattr(value, name, None)
+                yield part, inner, f" in {cls.__name__}.{name}"
+        elif isinstance(value, Mapping) and get_args(hint):
+            key_hint, item_hint, _ = entry_hints(options(hint)[0])
+            for key, item in value.items():
+                yield from ((key, key_hint, place), (item, item_hint, place))
+        elif isinstance(value, CONTAINERS) and get_args(hint):
+            yield from ((*x, place) for x in zip(value, item_hints(options(hint)[0]), strict=False))
+
+
+def _key(hint: Any) -> Any:
+    """Return a class itself, and the text of a generic alias, which may not be hashable."""
+    return repr(hint) if get_origin(hint) else hint
+
+
+def _may_be(value: Any, hint: Any) -> bool:
+    classes = [x.cls for x in options(hint)]
+    return isinstance(value, tuple(classes)) or (type(value) is int and float in classes)
+
+
+def _with_default(hint: Any, default: Any) -> Any:
+    """Return an annotation with the constraints of a default such as `Field(1, gt=0)`."""
+    is_field = _is_foreign(default) and getattr(default, "metadata", None)
+    return Annotated[hint, default] if is_field else hint
+
+
+def _is_foreign(item: object) -> bool:
+    return type(item).__module__.partition(".")[0] in ("pydantic", "annotated_types")
+
+
+def _rule(hint: Any) -> Rule | None:
+    """Return the check of an annotation's own constraints; raise if they cannot be enforced."""
+    if isinstance(hint, type) and stands_for(hint) and hint.__name__.startswith(_UNCHECKED_MARKERS):
+        return _checked_by_pydantic(hint, [])
+    if get_origin(hint) is not Annotated:
+        return None
+    base, *metadata = get_args(hint)
+    if not (items := [*_unenforced(base, metadata)]):
+        return None
+    # The parts of a container or a record have rules of their own.
+    is_whole = all(not (x.args or records.is_record(x.cls) or x.cls is dict) for x in options(base))
+    return _checked_by_pydantic(base if is_whole else Any, items)
+
+
+def _unenforced(hint: Any, metadata: Iterable[Any]) -> Iterator[Any]:
+    for item in metadata:
+        if type(item) is msgspec.Meta:
+            if _given(item, _COMMON) and not Reader(Annotated[hint, item]).is_native:
+                from pydantic import Field  # noqa: PLC0415 - optional
+
+                yield Field(**_given(item, _COMMON))
+        elif _is_foreign(item):
+            yield from _unenforced(hint, getattr(item, "metadata", ()))  # of a `Field`
+            if conversions := _given(item, _CONVERSIONS):
+                raise TypeError(f"{min(conversions)} would change the value")
+            is_function = type(item).__name__.endswith(("Validator", "Predicate", "Timezone"))
+            is_finite = getattr(item, "allow_inf_nan", None) is False
+            if is_function or is_finite or _given(item, _CHECKS):
+                yield item
+
+
+def _checked_by_pydantic(hint: Any, items: list[Any]) -> Rule:
+    import pydantic  # noqa: PLC0415 - optional
+
+    config = pydantic.ConfigDict(arbitrary_types_allowed=True)
+    whole: Any = Annotated[hint, *items] if items else hint
+    validate = pydantic.TypeAdapter(whole, config=config).validate_python
+    may_convert = any(type(item).__name__.endswith("Validator") for item in items)
+
+    def rule(value: Any) -> str:
+        try:
+            result = validate(value)
+        except pydantic.ValidationError as error:
+            return error.errors()[0]["msg"]
+        except (*REJECTIONS, TypeError) as error:
+            return f"{type(error).__name__}: {error}"
+        if may_convert and result != value:
+            return f"its validator returns {result!r:.80}, and may only check outside of a model"
+        return ""
+
+    return rule
+
+
+def _given(item: object, names: Iterable[str]) -> dict[str, Any]:
+    values = {name: getattr(item, name, None) for name in names}
+    return {name: x for name, x in values.items() if x is not None and x is not False}
