@@ -20,7 +20,7 @@ from http import HTTPStatus
 from parti_common.logs import event
 from parti_host import limits
 from parti_host.lines import Job, Line, Request
-from parti_host.manifest import Manifest, fetch_manifest
+from parti_host.manifest import Manifest, common_headers, fetch_manifest
 from parti_http1.connection import Connection
 from parti_http1.dialling import Endpoint
 from parti_http1.pool import IdlePool
@@ -47,14 +47,17 @@ class AbandonedError(Exception):
 class Application:
     """The application that serves one manifest, from its discovery until `close`."""
 
-    def __init__(self, endpoint: Endpoint, manifest: Manifest, counts: HostCounts) -> None:
+    def __init__(
+        self, endpoint: Endpoint, manifest: Manifest, counts: HostCounts, secret: str = ""
+    ) -> None:
         self.manifest = manifest
         self.is_up = True  # false from a broken connection until the next good probe
         self.has_lease: Callable[[], bool] = lambda: False  # set by the worker
         self._endpoint = endpoint
+        self._secret = secret
         self._counts = counts
         self._loop = asyncio.get_running_loop()
-        self._head = _request_head(endpoint, manifest)
+        self._head = _request_head(endpoint, manifest, secret)
         self._numbers = itertools.count(1)
         self._jobs: set[Job] = set()  # all that have not ended
         # One timer serves all jobs, because a timer for each would be 4 % of the host's time.
@@ -103,7 +106,7 @@ class Application:
             if not failures:
                 since_s = self._loop.time()
             try:
-                manifest = await fetch_manifest(self._endpoint)
+                manifest = await fetch_manifest(self._endpoint, self._secret)
             except ConnectionError as error:
                 self._doubt()
                 refusing_since_s = min(refusing_since_s, self._loop.time())
@@ -325,9 +328,9 @@ class Application:
             self._flush()
 
 
-def _request_head(endpoint: Endpoint, manifest: Manifest) -> bytes:
+def _request_head(endpoint: Endpoint, manifest: Manifest, secret: str) -> bytes:
     """Return the head of a request for turns, up to the value of its Content-Length."""
-    lines = ["POST /parti/turns HTTP/1.1", f"host: {endpoint.authority}"]
+    lines = ["POST /parti/turns HTTP/1.1", common_headers(endpoint, secret)]
     lines.append(f"content-type: application/{'x-ndjson' if manifest.batch > 1 else 'json'}")
     if manifest.digest:
         lines.append(f"parti-manifest: {manifest.digest}")

@@ -15,19 +15,29 @@ from parti_host.manifest import Manifest, fetch_manifest
 from parti_http1.dialling import Endpoint
 
 _log = logging.getLogger(__name__)
+_EXPOSED = (
+    "if a proxy forwards web clients to its port, they can run any method with any state: update "
+    "its SDK to 0.15 or later, or without an SDK see the field private of the manifest"
+)
 
 
 class Host:
     """Keeps a worker attached while the application is up. `options` go to `EntityWorker`."""
 
     def __init__(
-        self, endpoint: Endpoint, *, grace_s: float = limits.GRACE_MS / 1000, **options: Any
+        self,
+        endpoint: Endpoint,
+        *,
+        grace_s: float = limits.GRACE_MS / 1000,
+        secret: str = "",
+        **options: Any,
     ) -> None:
         self._grace_s = grace_s
         self.counts = HostCounts()
         self.application: Application | None = None
         self.worker: HostWorker | None = None
         self._endpoint = endpoint
+        self._secret = secret
         self._options = options
         self._stopping = asyncio.Event()
         self._was_ready = False
@@ -52,7 +62,7 @@ class Host:
         logged = ""
         while not self._stopping.is_set():
             try:
-                return await fetch_manifest(self._endpoint)
+                return await fetch_manifest(self._endpoint, self._secret)
             except (OSError, ValueError) as error:
                 if (why := str(error) or type(error).__name__) != logged:
                     logged, address = why, self._endpoint.authority
@@ -67,13 +77,15 @@ class Host:
                 await self._stopping.wait()
 
     async def _serve(self, manifest: Manifest) -> None:
-        application = Application(self._endpoint, manifest, self.counts)
+        application = Application(self._endpoint, manifest, self.counts, self._secret)
         worker = HostWorker(application, is_first=not self._was_ready, **self._options)
         self.application, self.worker = application, worker
         self.counts.attaches += 1
         event(_log, "serving entities", kinds=",".join(manifest.kinds))
         for text in manifest.warnings:
             event(_log, "the application's set-up is faulty", level=logging.WARNING, reason=text)
+        if not manifest.private:
+            event(_log, "the application may be exposed", level=logging.WARNING, reason=_EXPOSED)
         running = asyncio.create_task(worker.run())
         watching = asyncio.create_task(worker.watch_application(self._grace_s))
         stopping = asyncio.create_task(self._stopping.wait())

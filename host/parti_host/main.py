@@ -59,6 +59,7 @@ async def _run() -> int:
         host = Host(
             settings.app_url,
             grace_s=settings.app_grace_ms / 1000,
+            secret=settings.secret,
             address=address,
             store=settings.open_store(),
             **settings.options,

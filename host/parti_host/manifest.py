@@ -38,16 +38,30 @@ class Manifest(msgspec.Struct, frozen=True):
     batch: Annotated[int, Meta(ge=1, le=limits.BATCH_MAX)] = 1  # the most lines in a request
     digest: Annotated[str, Meta(pattern=r"\A[A-Za-z0-9._-]{0,128}\Z")] = ""
     converts: bool = False  # every kind has the built-in turn that only converts its state
+    private: bool = False  # it checks the host's secret, or has no routes for web clients
     warnings: tuple[str, ...] = ()  # faults of the application's set-up, for the log
 
 
-async def fetch_manifest(endpoint: Endpoint) -> Manifest:
+def common_headers(endpoint: Endpoint, secret: str) -> str:
+    """Return the header lines that all requests to the application have."""
+    proof = f"\r\nparti-host-secret: {secret}" if secret else ""
+    return f"host: {endpoint.authority}{proof}"
+
+
+async def fetch_manifest(endpoint: Endpoint, secret: str = "") -> Manifest:
     """Read the manifest on a new connection; raise OSError, or ValueError for a wrong answer."""
-    head = f"GET /parti/manifest HTTP/1.1\r\nhost: {endpoint.authority}\r\nconnection: close"
+    head = (
+        f"GET /parti/manifest HTTP/1.1\r\n{common_headers(endpoint, secret)}\r\nconnection: close"
+    )
     request = f"{head}\r\n\r\n".encode()
     response = await fetch(endpoint, request, limits.PROBE_TIMEOUT_S, limits.MANIFEST_BYTES_MAX)
     if not response.status:
         raise response.error or ConnectionResetError(response.failure)
+    if response.status == 403:
+        raise ValueError(
+            "GET /parti/manifest was answered with status 403: give the host and the application "
+            "the same PARTI_HOST_SECRET, and mount the entity routes before any authentication"
+        )
     if response.status != 200:
         raise ValueError(f"GET /parti/manifest was answered with status {response.status}")
     if response.size_bytes > limits.MANIFEST_BYTES_MAX:

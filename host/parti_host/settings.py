@@ -3,6 +3,7 @@
 # ruff: noqa: RUF009 - the calls in the table make immutable fields
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import MISSING, dataclass, fields
 from typing import Any, Final
@@ -40,6 +41,13 @@ class _ApplicationUrl(_Verbatim, frozen=True):
         return Endpoint(found.host, found.port)
 
 
+class _Secret(_Verbatim, frozen=True):
+    def parse(self, raw: object) -> object:
+        if not re.fullmatch(r"[!-~]+", str(raw)):
+            raise BadValueError("must consist of visible ASCII characters, as a header carries it")
+        return str(raw)
+
+
 def _ms(default: int, minimum: int, help_text: str) -> Any:
     return setting(Number(minimum, _SPAN_MS_MAX, "MS"), help_text, default=default)
 
@@ -49,6 +57,11 @@ class HostConfig:
     """The effective settings of one host, in the order of `--help`."""
 
     app_url: Endpoint = setting(_ApplicationUrl("URL"), "the application, as http://127.0.0.1:PORT")
+    secret: str = setting(
+        _Secret("TEXT"),
+        "a random text by which a web server knows the host; give it the same variable",
+        default="",
+    )
     store: str = setting(
         _Verbatim("URL"),
         "the database, as postgresql://... or sqlite:///file.db; this or the next is required",

@@ -59,6 +59,8 @@ class Application:
         self.requests: list[list[Line]] = []
         self.hangups = 0  # requests that the host closed before they were answered
         self.manifest_status = 200
+        self.is_private = True
+        self.secrets: set[tuple[str, str | None]] = set()  # of all requests, with their methods
         self.response: bytes = b""  # if set, replaces the next response to turns
         turns = (self.add, self.add_slowly, self.add_later, self.cancel, self.pass_on, self.answer)
         self.turns: dict[str, Method] = {one.__name__: one for one in turns}
@@ -121,6 +123,7 @@ class Application:
         kinds = {"Log": {"version": self.version, "methods": methods, **self.more}}
         digest = f"v{self.version}-{len(methods)}-{len(self.more)}"
         return {
+            "private": self.is_private,
             "protocol": 2 if self.more else 1,
             "digest": digest,
             "batch": self.batch,
@@ -157,6 +160,7 @@ class Application:
         with contextlib.suppress(*ends):
             while True:
                 first, headers = await read_head(reader)
+                self.secrets.add((first.split()[0], headers.get("parti-host-secret")))
                 body = await reader.readexactly(int(headers.get("content-length", 0)))
                 if first.startswith("GET /parti/manifest "):
                     writer.write(plain(self.manifest_status, json.dumps(self.manifest).encode()))

@@ -26,6 +26,7 @@ class Hosted(Sandbox):
     """Serves the application; after `restart` with classes, serves those in Python instead."""
 
     host: Host | None = None
+    secret = ""
 
     def __init__(self, application: Application, grace_s: float = 60, **options: Any) -> None:
         super().__init__(**options)
@@ -49,7 +50,9 @@ class Hosted(Sandbox):
             return
         endpoint = Endpoint("127.0.0.1", self.application.port)
         address = self.sidecar.address
-        self.host = Host(endpoint, grace_s=self._grace_s, address=address, **self._options)
+        self.host = Host(
+            endpoint, grace_s=self._grace_s, secret=self.secret, address=address, **self._options
+        )
         self._running = asyncio.create_task(self.host.run())
         self._open.push_async_callback(self._stop_host)
         await self.attached(1)

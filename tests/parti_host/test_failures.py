@@ -244,7 +244,7 @@ async def freeze(box, monkeypatch) -> None:
     """Let every probe time out from now on, and wait for twice as many as the host allows."""
     probes = []
 
-    async def silent(endpoint):
+    async def silent(endpoint, _secret):
         probes.append(endpoint)
         raise TimeoutError
 

@@ -24,6 +24,7 @@ from tests.support.sdks import compile_typescript, typescript_sdk
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900)]
 
 PAGE = ROOT / "docs" / "build" / "entities" / "node.md"
+SECRET = "secret"
 FRAMEWORKS = ["express", "fastify", "hono", "nest"]
 # A kind that joins the page's. Its stream ends when a file appears.
 GATE = """
@@ -176,7 +177,7 @@ def post(port, path, body, source="127.0.0.1", **headers):
 def turn(port, method, *args, **more):
     line = {"n": 1, "kind": "Gate", "method": method, "key": "a", "args": args, "state": None}
     line |= {"version": 1, "now_ms": 0, "timeout_ms": 60_000}
-    return post(port, "/parti/turns", line, **more)
+    return post(port, "/parti/turns", line, **{"parti-host-secret": SECRET} | more)
 
 
 def is_listening(port):
@@ -190,7 +191,8 @@ def started(script):
         port = free.getsockname()[1]
     streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     command = [shutil.which("node"), script]
-    with subprocess.Popen(command, env={"PORT": str(port)}, text=True, **streams) as server:
+    variables = {"PORT": str(port), "PARTI_HOST_SECRET": SECRET}
+    with subprocess.Popen(command, env=variables, text=True, **streams) as server:
         try:
             wait_until(lambda: is_listening(port) or server.poll() is not None)
             yield server, port
@@ -215,7 +217,8 @@ def test_a_web_route_calls_an_entity_of_its_own_server(servers, hosted, tmp_path
 @pytest.mark.parametrize("name", FRAMEWORKS)
 def test_a_mounted_server_streams_logs_and_finishes_its_turns(servers, tmp_path, name):
     with started(servers / f"{name}-gate.mjs") as (server, port):
-        for outsider in ({"source": "127.0.0.6"}, {"x-forwarded-for": "127.0.0.1"}):
+        proxies = {"source": "127.0.0.6"}, {"x-forwarded-for": "127.0.0.1"}
+        for outsider in (*proxies, {"parti-host-secret": ""}):
             with turn(port, "fail", **outsider) as connection:
                 assert connection.getresponse().status == 403
         with turn(port, "fail") as connection:

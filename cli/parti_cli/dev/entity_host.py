@@ -10,6 +10,7 @@ import click
 from parti_cli.dev.launching import OWN_PROGRAM, import_path_environment, repairs_environment
 from parti_cli.dev.processes import Process, spawn
 from parti_cli.dev.state import ClusterFiles, ClusterState, MemberState
+from parti_common.formats.entity_calls import HOST_SECRET_VARIABLE
 
 __all__ = ["OWN_DATABASE", "check_entities", "entities_option", "host_warnings", "start_host"]
 
@@ -55,6 +56,7 @@ def start_host(files: ClusterFiles, state: ClusterState, member: MemberState) ->
         "PARTI_ADDRESS": member.addresses.app,
         "PARTI_HOST_APP_URL": f"http://127.0.0.1:{member.worker_port}",
         "PARTI_HOST_STORE": f"sqlite:///{files.entity_database}" if own else state.entity_store,
+        HOST_SECRET_VARIABLE: state.host_secret,
         "PARTI_HOST_HTTP_ADDRESS": "127.0.0.1:0",
         "PARTI_HOST_LOG_FORMAT": "human",
     }

@@ -16,7 +16,7 @@ from parti_cli.dev.gateway import has_gateway, member_gateway_flags
 from parti_cli.dev.processes import Process, is_running, spawn
 from parti_cli.dev.state import Addresses, ClusterFiles, ClusterState, MemberState
 from parti_cli.errors import DevClusterError
-from parti_common.formats.entity_calls import REPAIRS_VARIABLE
+from parti_common.formats.entity_calls import HOST_SECRET_VARIABLE, REPAIRS_VARIABLE
 
 __all__ = [
     "OWN_PROGRAM",
@@ -119,6 +119,8 @@ def start_sidecar(
 def start_worker(files: ClusterFiles, state: ClusterState, member: MemberState) -> Process:
     """Start the application beside its sidecar."""
     own = {"PORT": str(member.worker_port)} if member.worker_port else {}
+    if state.entity_store:
+        own[HOST_SECRET_VARIABLE] = state.host_secret
     own[_MARK] = uuid.uuid4().hex
     try:
         files.worker_mark(member.name).write_text(f"{_MARK}={own[_MARK]}", encoding="ascii")

@@ -23,6 +23,8 @@ REPAIR_PREFIX: Final = "|"
 CONVERT: Final = "|convert"
 ALL_TELLS: Final = "~"  # in place of a tell's name in the repair `cancel-tells`
 REPAIRS_VARIABLE: Final = "PARTI_ENTITY_REPAIRS"  # "true" lets a worker or host accept repairs
+# The entity host sends its value with each request, and an application in a web server checks it.
+HOST_SECRET_VARIABLE: Final = "PARTI_HOST_SECRET"  # noqa: S105 - only its name
 
 # The fields of the message `EntityCounts` that are single numbers.
 ENTITY_NUMBERS: Final = tuple(

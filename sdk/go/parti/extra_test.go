@@ -215,7 +215,7 @@ func TestAMiddlewareThatCannotFlushIsLoggedAndNamedInTheManifest(t *testing.T) {
 		if hides {
 			w = struct{ http.ResponseWriter }{response}
 		}
-		parti.Handler(gauge).ServeHTTP(w, httptest.NewRequest("GET", "/parti/manifest", nil))
+		hosted(gauge).ServeHTTP(w, httptest.NewRequest("GET", "/parti/manifest", nil))
 		equal(t, strings.Contains(response.Body.String(), `"warnings":["the handler's ResponseWriter cannot Flush`), hides)
 		equal(t, strings.Contains(logged.String(), "cannot Flush"), hides)
 	}

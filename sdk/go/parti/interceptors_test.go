@@ -57,7 +57,7 @@ func failingHandler(interceptor parti.Interceptor) http.Handler {
 		}
 		return parti.None{}, fmt.Errorf("wrapped: %w", errors.New(how))
 	})
-	return parti.Handler(parti.Intercepted([]parti.AnyKind{kind}, interceptor)...)
+	return hosted(parti.Intercepted([]parti.AnyKind{kind}, interceptor)...)
 }
 
 type timeoutError struct{}

@@ -23,6 +23,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv("PORT") != "" && os.Getenv("PARTI_MEMBER") != "" {
 		log.Fatal(parti.Serve(gauge, journal))
 	}
+	os.Setenv("PARTI_HOST_SECRET", hostSecret)
 	os.Exit(m.Run())
 }
 

@@ -319,7 +319,7 @@ func TestTheManifestHasProtocol2OnlyForLogsAndResumableTurns(t *testing.T) {
 	parti.NewResumable(resumable, "a", func(turn, none, func(int) error) error { return nil }, nil)
 	for kind, want := range map[parti.AnyKind]string{gauge: `"protocol":1`, logged: `"protocol":2`, resumable: `"protocol":2`} {
 		response := httptest.NewRecorder()
-		parti.Handler(kind).ServeHTTP(response, httptest.NewRequest("GET", "/parti/manifest", nil))
+		hosted(kind).ServeHTTP(response, httptest.NewRequest("GET", "/parti/manifest", nil))
 		contains(t, response.Body.String(), want)
 	}
 }
@@ -341,7 +341,7 @@ func TestARefusedReadAChangedEntryAndAMissingTurnIDFailTheirCall(t *testing.T) {
 	} {
 		const format = `{"kind":"Journal","method":%q,"args":[%s],"timeout_ms":60000,"logs":{"lines":{"end":1}},"read":"%s/read?token=%s"}`
 		body, response := fmt.Sprintf(format, each[0], each[1], host.URL, each[2]), httptest.NewRecorder()
-		parti.Handler(journal).ServeHTTP(response, httptest.NewRequest("POST", "/parti/turns", strings.NewReader(body)))
+		hosted(journal).ServeHTTP(response, httptest.NewRequest("POST", "/parti/turns", strings.NewReader(body)))
 		contains(t, response.Body.String(), `"failed"`, each[3])
 	}
 }

@@ -17,6 +17,17 @@ import (
 	"github.com/parti-dev/parti/sdk/go/parti"
 )
 
+const hostSecret = "secret-of-the-tests"
+
+// hosted returns a handler for which every request is the entity host's.
+func hosted(kinds ...parti.AnyKind) http.Handler {
+	handler := parti.Handler(kinds...)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Set("Parti-Host-Secret", hostSecret)
+		handler.ServeHTTP(w, r)
+	})
+}
+
 func line(n int, method, args, state string, timeoutMs int) string {
 	const format = `{"n":%d,"kind":"Gauge","method":%q,"key":"a","args":%s,"state":%s,"version":1,"timeout_ms":%d}`
 	return fmt.Sprintf(format+"\n", n, method, args, state, timeoutMs)
@@ -27,12 +38,12 @@ func post(body string, header ...string) string {
 	if len(header) > 0 {
 		request.Header.Set(header[0], header[1])
 	}
-	parti.Handler(gauge).ServeHTTP(response, request)
+	hosted(gauge).ServeHTTP(response, request)
 	return fmt.Sprint(response.Code, " ", response.Body)
 }
 
 func TestASlowLineDelaysNoOther(t *testing.T) {
-	server := httptest.NewServer(parti.Handler(gauge))
+	server := httptest.NewServer(hosted(gauge))
 	defer server.Close() // waits until the hang-up has ended the request
 	body := line(1, "spell", `["."]`, "null", 600_000) + line(2, "add", "[1]", "null", 600_000)
 	response := of(http.Post(server.URL+"/parti/turns", "", strings.NewReader(body))).ok(t)
@@ -71,11 +82,30 @@ func TestTheBuiltInTurnOfAConversionOnlyUpgradesTheState(t *testing.T) {
 		err := json.Unmarshal(saved, &old)
 		return distance{old.Km * 1000}, err
 	}
-	handler, response := parti.Handler(parti.NewKind[distance]("Gauge").WithVersion(2, upgrade)), httptest.NewRecorder()
+	handler, response := hosted(parti.NewKind[distance]("Gauge").WithVersion(2, upgrade)), httptest.NewRecorder()
 	body := strings.NewReader(line(1, "|convert", "[]", `{"Km":2}`, 600_000))
 	handler.ServeHTTP(response, httptest.NewRequest("GET", "/parti/manifest", nil))
 	handler.ServeHTTP(response, httptest.NewRequest("POST", "/parti/turns", body))
 	contains(t, response.Body.String(), `"converts":true`, `"state":{"Metres":2000}`)
+}
+
+func TestAMountedHandlerAcceptsOnlyTheHostsSecret(t *testing.T) {
+	for own, warning := range map[string]string{hostSecret: "update the host", "": "is not set"} {
+		t.Setenv("PARTI_HOST_SECRET", own)
+		logged, handler := captureLog(t), parti.Handler(gauge)
+		for _, given := range []string{"", hostSecret[1:], hostSecret + "x", strings.ToUpper(hostSecret), hostSecret} {
+			for method, path := range map[string]string{"GET": "/parti/manifest", "POST": "/parti/turns"} {
+				request := httptest.NewRequest(method, path, strings.NewReader(line(1, "add", "[1]", "null", 600_000)))
+				request.Header.Set("Parti-Host-Secret", given)
+				response := httptest.NewRecorder()
+				handler.ServeHTTP(response, request)
+				isHost := own != "" && given == own
+				equal(t, response.Code, map[bool]int{true: 200, false: 403}[isHost])
+				equal(t, strings.HasPrefix(response.Body.String(), "{"), isHost)
+			}
+		}
+		equal(t, strings.Count(logged.String(), warning), 1)
+	}
 }
 
 func TestWrongRequestsRunNothing(t *testing.T) {
@@ -98,7 +128,7 @@ func TestATurnThatReturnsEarlyAtItsTimeoutSavesNothing(t *testing.T) {
 		return none{}, nil
 	})
 	request, response := httptest.NewRequest("POST", "/parti/turns", strings.NewReader(line(1, "half", "[]", "null", 1))), httptest.NewRecorder()
-	parti.Handler(kind).ServeHTTP(response, request)
+	hosted(kind).ServeHTTP(response, request)
 	contains(t, response.Body.String(), `"failed"`, "deadline")
 }
 

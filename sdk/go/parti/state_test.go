@@ -49,7 +49,7 @@ func after[S any](kind *parti.Kind[S], saved string, change func(*S)) string {
 	})
 	body := strings.NewReader(line(1, "change", "[]", saved, 600_000))
 	response := httptest.NewRecorder()
-	parti.Handler(kind).ServeHTTP(response, httptest.NewRequest("POST", "/parti/turns", body))
+	hosted(kind).ServeHTTP(response, httptest.NewRequest("POST", "/parti/turns", body))
 	var answer struct{ State any }
 	if json.Unmarshal(response.Body.Bytes(), &answer) != nil || answer.State == nil {
 		return response.Body.String()

@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { Client, entity, handler, middleware, serve } from "../src/index.js";
-import { captureLog, listen, until } from "./support.js";
+import { AS_HOST, captureLog, listen, until } from "./support.js";
 
 const gate = new EventEmitter();
 const Gate = entity("Gate", {
@@ -22,10 +22,14 @@ function urlOf(server: Server): string {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-async function run(url: string, method: string): Promise<string> {
+async function run(
+  url: string,
+  method: string,
+  headers: Record<string, string> = AS_HOST,
+): Promise<string> {
   const line = { n: 1, kind: "Gate", method, key: "a", args: [], state: { old: 1 }, version: 1 };
   const agent = new Agent({ keepAlive: true });
-  const sent = request(`${url}/parti/turns`, { method: "POST", agent });
+  const sent = request(`${url}/parti/turns`, { method: "POST", agent, headers });
   sent.end(JSON.stringify({ ...line, now_ms: 0, timeout_ms: 60_000 }));
   const [response] = (await once(sent, "response")) as [IncomingMessage];
   return text(response);
@@ -102,4 +106,38 @@ test("middleware works under a path that the framework removes", async (t) => {
   });
   assert.match(await run(url, "fail"), /Error: broken/);
   assert.equal(await (await fetch(`${url}/parti/other`)).text(), "passed on");
+});
+
+for (const mount of [handler, middleware] as (typeof middleware)[]) {
+  test(`${mount.name} runs nothing for a client without the host's secret`, async (t) => {
+    const [logger, secret] = [recorder(), AS_HOST["parti-host-secret"]];
+    const url = await listen(t, mount([Gate], { logger }));
+    for (const given of ["", secret.slice(1), `${secret}x`, secret.toUpperCase()]) {
+      assert.match(await run(url, "fail", { "parti-host-secret": given }), /only the entity host/);
+    }
+    assert.match(await run(url, "fail", {}), /only the entity host/);
+    assert.equal((await fetch(`${url}/parti/manifest`)).status, 403);
+    assert.equal(logger.lines.length, 1);
+    assert.match(logger.lines.join(), /PARTI_HOST_SECRET.*update the host/);
+    assert.match(await run(url, "fail"), /Error: broken/);
+  });
+
+  test(`${mount.name} accepts no client if it has no secret`, async (t) => {
+    const logger = recorder();
+    process.env.PARTI_HOST_SECRET = "";
+    const listener = mount([Gate], { logger });
+    process.env.PARTI_HOST_SECRET = AS_HOST["parti-host-secret"];
+    const url = await listen(t, listener);
+    for (const headers of [{}, { "parti-host-secret": "" }, AS_HOST]) {
+      assert.match(await run(url, "fail", headers), /only the entity host/);
+    }
+    assert.match(logger.lines.join(), /PARTI_HOST_SECRET is not set/);
+  });
+}
+
+test("serve has no web clients, so it works with a host that sends no secret", async (t) => {
+  const server = await serve([Gate], { port: 0, logger: recorder() });
+  t.after(() => server.close());
+  assert.match(await run(urlOf(server), "fail", {}), /Error: broken/);
+  assert.match(await (await fetch(`${urlOf(server)}/parti/manifest`)).text(), /"private":true/);
 });

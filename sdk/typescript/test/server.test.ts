@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
 import { entity, handler, type Kind, log, resumable } from "../src/index.js";
-import { captureLog, listen } from "./support.js";
+import { AS_HOST, captureLog, listen } from "./support.js";
 
 const events = new EventEmitter();
 const Gate = entity("Gate", {
@@ -25,7 +25,11 @@ function line(n: number, method: string, more: object = {}): string {
 }
 
 function post(url: string, body: string, headers = {}): Promise<Response> {
-  return fetch(`${url}/parti/turns`, { method: "POST", body, headers });
+  return fetch(`${url}/parti/turns`, { method: "POST", body, headers: { ...AS_HOST, ...headers } });
+}
+
+function manifest(url: string): Promise<Response> {
+  return fetch(`${url}/parti/manifest`, { headers: AS_HOST });
 }
 
 test("a slow line delays no other, and hanging up aborts it", async (t) => {
@@ -84,7 +88,7 @@ test("an integer that another language wrote is never rounded", async (t) => {
 
 test("wrong requests run nothing", async (t) => {
   const url = await listen(t, handler(Gate));
-  const { digest } = (await (await fetch(`${url}/parti/manifest`)).json()) as { digest: string };
+  const { digest } = (await (await manifest(url)).json()) as { digest: string };
   const status = async (body: string, headers = {}) => (await post(url, body, headers)).status;
   assert.equal(await status(line(1, "pass"), { "parti-manifest": digest }), 200);
   assert.equal(await status(line(1, "pass"), { "parti-manifest": "other" }), 409);
@@ -99,7 +103,7 @@ test("the built-in turn of a conversion only upgrades the state", async (t) => {
   const upgrade = (saved: Record<string, unknown>) => ({ metres: Number(saved["km"]) * 1000 });
   const Upgraded = entity("Gate", { state: { metres: 0 }, version: 2, upgrade, turns: {} });
   const url = await listen(t, handler(Upgraded));
-  assert.match(await (await fetch(`${url}/parti/manifest`)).text(), /"converts":true/);
+  assert.match(await (await manifest(url)).text(), /"converts":true/);
   const response = await post(url, line(1, "|convert", { state: { km: 2 } }));
   assert.equal(await response.text(), '{"n":1,"ok":null,"state":{"metres":2000}}\n');
 });
@@ -113,7 +117,7 @@ const Reading = entity("Gate", {
 test("the manifest has protocol 2 only for logs and resumable turns", async (t) => {
   const Resuming = entity("Other", { state: {}, turns: { a: resumable(async function* () {}) } });
   const protocolOf = async (...kinds: Kind[]) => {
-    const response = await fetch(`${await listen(t, handler(...kinds))}/parti/manifest`);
+    const response = await manifest(await listen(t, handler(...kinds)));
     return ((await response.json()) as { protocol: number }).protocol;
   };
   const found = [

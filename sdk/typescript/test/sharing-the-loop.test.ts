@@ -8,6 +8,7 @@ import { Socket } from "node:net";
 import { test } from "node:test";
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { entity, handler } from "../src/index.js";
+import { AS_HOST } from "./support.js";
 
 const WORK_MS = [0, 20, 100];
 const [BACKLOG_MS, ARRIVING_MS, EMPTY_STEPS, EMPTY_MS] = [6_000, 600, 24, 0.05];
@@ -60,7 +61,7 @@ async function post(group: Group, lineCount: number, fields: object): Promise<vo
       return group.answered.push(...text.split("\n").flatMap((each) => (each ? [nowMs] : [])));
     };
     const end = (text: string) => resolve(void write(text));
-    const route = { method: "POST", url: "/parti/turns" };
+    const route = { method: "POST", url: "/parti/turns", headers: AS_HOST };
     const request = Object.assign(new IncomingMessage(new Socket()), route);
     const response = Object.assign(new EventEmitter(), { setHeader: () => 0, write, end });
     listener(request, response as unknown as ServerResponse);

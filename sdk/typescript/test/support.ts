@@ -5,6 +5,10 @@ import type { TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { format } from "node:util";
 
+process.env.PARTI_HOST_SECRET = "secret-of-the-tests";
+/** The headers by which a request is the entity host's. */
+export const AS_HOST = { "parti-host-secret": process.env.PARTI_HOST_SECRET };
+
 /** Serves a listener on loopback until the test ends, and returns its URL. */
 export async function listen(t: TestContext, listener: RequestListener): Promise<string> {
   const server = createServer(listener).listen(0, "127.0.0.1");

@@ -30,8 +30,8 @@ def example() -> ClusterState:
 
 def test_the_saved_state_is_loaded_unchanged(tmp_path: Path) -> None:
     files = ClusterFiles(tmp_path)
-    files.save(example())
-    assert files.load() == example()
+    files.save(state := example())
+    assert files.load() == state
 
 
 def test_the_error_for_an_absent_cluster_suggests_up(tmp_path: Path) -> None:

@@ -116,6 +116,7 @@ async def test_a_host_without_its_database_is_unready_and_the_status_says_why(tm
 
 def test_up_shows_what_the_application_reports_about_its_set_up(tmp_path):
     manifest = {"protocol": 1, "kinds": {"A": {"methods": {}}}, "warnings": ["cannot Flush"]}
+    manifest["private"] = True
     (tmp_path / "parti").mkdir()
     (tmp_path / "parti/manifest").write_text(json.dumps(manifest))
     worker = f"sh -c 'exec {sys.executable} -m http.server -b 127.0.0.1 -d {tmp_path} $PORT'"

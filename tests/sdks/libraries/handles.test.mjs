@@ -20,6 +20,9 @@ import { Sandbox } from "parti/testing";
 import pino from "pino";
 import winston from "winston";
 
+process.env.PARTI_HOST_SECRET = "secret";
+const AS_HOST = { method: "POST", headers: { "parti-host-secret": "secret" } };
+
 // The two cannot be loaded into one process.
 const { expect, equals } = await import(process.env.MATCHERS);
 const MATCHERS = {
@@ -123,7 +126,7 @@ test("logging a remote kind's handle fails neither the process nor a method", as
     const line = { n: 1, kind: "Diary", method, key: "a", args: [], state: null };
     const body = JSON.stringify({ ...line, version: 1, now_ms: 0, timeout_ms: 60_000 });
     const url = `http://127.0.0.1:${server.address().port}/parti/turns`;
-    assert.equal((await (await fetch(url, { method: "POST", body })).json()).ok, "logged");
+    assert.equal((await (await fetch(url, { ...AS_HOST, body })).json()).ok, "logged");
   }
 });
 
@@ -168,7 +171,7 @@ for (const [name, make] of Object.entries(LOGGERS)) {
     t.after(() => server.close().closeAllConnections());
     const line = { n: 1, kind: "Cart", method: "fail", key: "alice", args: [], state: null };
     const body = JSON.stringify({ ...line, version: 1, now_ms: 0, timeout_ms: 60_000 });
-    await fetch(`http://127.0.0.1:${server.address().port}/parti/turns`, { method: "POST", body });
+    await fetch(`http://127.0.0.1:${server.address().port}/parti/turns`, { ...AS_HOST, body });
     assert.equal(lines.length, 1);
     assert.match(lines[0], /Cart\.fail failed .*alice.*100%s broken.*handles\.test\.mjs/s);
   });

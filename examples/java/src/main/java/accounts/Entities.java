@@ -20,7 +20,8 @@ class Entities {
   @GetMapping("/parti/manifest")
   Map<String, Object> manifest() {
     var methods = Map.of("add", "turn", "balance", "shared");
-    return Map.of("protocol", 1, "kinds", Map.of("Account", Map.of("methods", methods)));
+    var kinds = Map.of("Account", Map.of("methods", methods));
+    return Map.of("protocol", 1, "private", true, "kinds", kinds);
   }
 
   @PostMapping("/parti/turns")
