@@ -11,7 +11,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from parti_common.formats.entity_calls import HOST_SECRET_VARIABLE
 from parti_operator import names
+from parti_operator.children.common import digest
 from parti_operator.children.sidecar_container import (
     container_port,
     plain_variables,
@@ -19,6 +21,21 @@ from parti_operator.children.sidecar_container import (
     restricted_security,
 )
 from parti_operator.spec import ClusterSpec
+
+_POD_UID = "PARTI_POD_UID"
+
+
+def secret_variables(cluster: ClusterSpec) -> list[dict[str, Any]]:
+    """Return the variables with the secret by which the application knows its host.
+
+    It is made of the random UIDs of the pod and the cluster, so it needs no Secret and no rights.
+    Traces and metrics can show a pod's UID, which is therefore not enough.
+    """
+    of_cluster = digest([HOST_SECRET_VARIABLE, cluster.cluster_id])
+    return [
+        {"name": _POD_UID, "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}},
+        {"name": HOST_SECRET_VARIABLE, "value": f"$({_POD_UID}).{of_cluster}"},
+    ]
 
 
 def host_container(cluster: ClusterSpec) -> dict[str, Any]:
@@ -41,6 +58,7 @@ def host_container(cluster: ClusterSpec) -> dict[str, Any]:
         "restartPolicy": "Always",
         "env": [
             *plain_variables(variables.items()),
+            *secret_variables(cluster),
             {"name": "PARTI_HOST_STORE", "valueFrom": store},
         ],
         "ports": [container_port(names.HOST_PORT_NAME, names.HOST_PORT)],

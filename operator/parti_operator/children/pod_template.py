@@ -15,7 +15,7 @@ from parti_operator.children.anti_affinity import with_anti_affinity
 from parti_operator.children.backups import add_restore
 from parti_operator.children.common import labels
 from parti_operator.children.config_map import config_hash, grace_period_s
-from parti_operator.children.host_container import host_container
+from parti_operator.children.host_container import host_container, secret_variables
 from parti_operator.children.meshes import member_annotations
 from parti_operator.children.sidecar_container import (
     plain_variables,
@@ -108,6 +108,11 @@ def _connect(cluster: ClusterSpec, container: dict[str, Any]) -> None:
         more[names.PORT_VARIABLE] = str(server.port)
         path = names.WAIT_FOR_DRAIN_PATH if cluster.gateway is None else names.SERVICE_PAUSE_PATH
         container.setdefault("lifecycle", {}).setdefault("preStop", default_hook(path))
+        if cluster.entities is not None:  # they replace the user's, which the host would not know
+            own = secret_variables(cluster)
+            taken = {variable["name"] for variable in own}
+            given = [each for each in container.get("env", []) if each["name"] not in taken]
+            container["env"] = [*own, *given]
     container["env"] = application_variables(container.get("env", []), more)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -124,3 +125,27 @@ def test_conflicting_entities_are_rejected(spec: dict[str, Any], path: str) -> N
     with pytest.raises(InvalidSpecError) as caught:
         shop(**spec)
     assert [problem.path for problem in caught.value.problems] == [f"spec.{path}"]
+
+
+def test_only_the_host_and_the_server_get_the_same_secret() -> None:
+    def secrets(cluster_id: str) -> dict[str, list[Any]]:
+        own = [{"name": "PARTI_HOST_SECRET", "value": "unknown to the host"}]
+        cluster = cluster_spec(
+            template=two(env=own),
+            http={"port": 8080, "container": "app"},
+            entities={"store": {"secretKeyRef": {"name": "db", "key": "url"}}},
+        )
+        pod = pod_template(replace(cluster, cluster_id=cluster_id))["spec"]
+        found = {
+            each["name"]: [row for row in each["env"] if "PARTI_POD_UID" in str(row)]
+            for each in (*pod["initContainers"], *pod["containers"])
+        }
+        assert "unknown to the host" not in str(pod)
+        return {name: rows for name, rows in found.items() if rows}
+
+    found = secrets("one")
+    uid, secret = found["app"]
+    assert found == {"app": [uid, secret], "parti-host": [uid, secret]}
+    assert uid["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.uid"
+    assert (secret["name"], secret["value"][:17]) == ("PARTI_HOST_SECRET", "$(PARTI_POD_UID).")
+    assert secrets("other") != found
