@@ -122,6 +122,14 @@ def plugin() -> None:
     help="The server's port; default: the only one that the Services or the containers name.",
 )
 @click.option("--container", default="", help="The server's container; default: that of the port.")
+@click.option("--evict-path", default="", help="A path such as /cache/{key} that drops one key.")
+@click.option("--partitions-path", default="", help="A path that loads and drops partitions.")
+@click.option(
+    "--no-stale-state",
+    is_flag=True,
+    help="The server keeps nothing in memory that goes stale while a key is elsewhere. --route "
+    "needs this or one of the two paths.",
+)
 @click.option("--name", default="", help="The PartiCluster's name; default: the Deployment's.")
 @kubectl_options
 def convert(
@@ -134,13 +142,24 @@ def convert(
     name is needed only if the files have several Deployments. Warnings and the next steps go to
     standard error.
     """
-    if not routes and (given["port"] or given["container"]):
-        raise UsageError("--port and --container describe the server behind a gateway: add --route")
+    fields = {
+        "evictPath": given.pop("evict_path"),
+        "partitionsPath": given.pop("partitions_path"),
+        "noStaleState": given.pop("no_stale_state"),
+    }
+    forgetting = {name: value for name, value in fields.items() if value}
+    if not routes and (given["port"] or given["container"] or forgetting):
+        raise UsageError("these options describe the server behind a gateway: add --route")
     try:
         checked = routes_from_flags(routes)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--route") from None
-    print_conversion(kubectl, deployment, files, checked, **given)
+    if routes and not forgetting:
+        raise UsageError(
+            "a key that returns to a server would meet its stale memory: add --evict-path or "
+            "--partitions-path, or --no-stale-state if the server keeps no state that can go stale"
+        )
+    print_conversion(kubectl, deployment, files, checked, forgetting=forgetting, **given)
 
 
 @plugin.command()

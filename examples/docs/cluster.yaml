@@ -7,6 +7,7 @@ spec:
   replicas: 3
   gateway:
     port: 8080
+    noStaleState: true  # it reloads a document whose epoch has changed
     routes:
       - {path: "/docs/{key}", pattern: "[a-z0-9-]+"}
       - {path: /edit, local: true}

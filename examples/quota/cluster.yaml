@@ -9,6 +9,7 @@ spec:
     port: 50051
     protocol: grpc
     healthPath: /grpc.health.v1.Health/Check
+    noStaleState: true  # its counts expire
     routes:
       - {path: /quota.Quota, header: x-tenant}
   template:

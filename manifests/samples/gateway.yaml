@@ -23,6 +23,8 @@ spec:
     evictPath: /cache/{key}
     healthPath: /healthz
     partitionsPath: /partitions
+    noStaleState: false
+    allowKeyChange: false
   networkPolicy:
     enabled: true
   template:

@@ -82,7 +82,7 @@ def objects(kind: str, work: Work, image: str) -> list[dict]:
     spec = {"replicas": work.replicas, "template": {"metadata": {"labels": LABELS}, "spec": pod}}
     named = {"kind": kind, "metadata": {"name": NAME}}
     if kind == OURS:
-        spec["gateway"] = {"port": PORT, "routes": [{"path": "/carts/{key}"}]}
+        spec["gateway"] = {"port": PORT, "noStaleState": True, "routes": [{"path": "/carts/{key}"}]}
         return [{**named, "apiVersion": "parti.dev/v1alpha1", "spec": spec}]
     server["lifecycle"] = {"preStop": {"sleep": {"seconds": 5}}}
     pod["securityContext"] = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}

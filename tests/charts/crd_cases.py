@@ -16,7 +16,9 @@ Changes = Mapping[str, Any]
 
 _CONTAINER: Mapping[str, Any] = {"name": "app", "image": "example/orders:1"}
 _TAKEN_PORTS = "ports 5100 to 5104 of the pod belong to the sidecar"
-_GATEWAY: Changes = {"gateway": {"port": 8080, "routes": [{"path": "/docs/{key}"}]}}
+_GATEWAY: Changes = {
+    "gateway": {"port": 8080, "noStaleState": True, "routes": [{"path": "/docs/{key}"}]}
+}
 _ENTITIES: Changes = {"entities.store.secretKeyRef": {"name": "shop-db", "key": "url"}}
 _GOOD_ROUTES = [
     {"path": "/a-b/it's/{key}/", "pattern": "[a-z]+", "mint": False},
@@ -249,6 +251,7 @@ REFUSED_BY_RULES = (
         Creation(f"a gateway with {field} {value}", {**_GATEWAY, field: value}, text, by_rule=True)
         for field, value, text in (
             ("http.port", 81, "gateway and http exclude each other"),
+            ("gateway.noStaleState", False, "set gateway.evictPath or"),
             ("gateway.container", "web", "gateway.container must name a container"),
             ("gateway.evictPath", "/cache", "gateway.evictPath must contain"),
             *(("gateway.routes", [route], text) for route, text in BAD_ROUTES),
@@ -482,6 +485,31 @@ REFUSED_BY_RULES = (
 CREATIONS = (*TAKEN, *REFUSED_BY_SCHEMA, *REFUSED_BY_RULES)
 
 UPDATES = (
+    *(
+        Update(
+            title,
+            {**_GATEWAY, "gateway.routes": [route], "gateway.allowKeyChange": is_allowed},
+            refusal,
+            before={**_GATEWAY, "gateway.routes": [{"path": "/api", "header": "X-Tenant"}]},
+        )
+        for title, route, is_allowed, refusal in (
+            (
+                "another header",
+                {"path": "/api", "header": "X-User"},
+                False,
+                "a route's key changes",
+            ),
+            (
+                "a query for a header",
+                {"path": "/api", "query": "tenant"},
+                False,
+                "a route's key changes",
+            ),
+            ("an allowed change of a key", {"path": "/api", "cookie": "tenant"}, True, ""),
+            ("the same header in lower case", {"path": "/api", "header": "x-tenant"}, False, ""),
+            ("a route with a new path", {"path": "/v2", "header": "X-User"}, False, ""),
+        )
+    ),
     Update("more pods", {"replicas": 5}),
     Update("another image", {"sidecar.image": "example/parti-sidecar:2"}),
     Update("a larger volume", {"storage.size": "2Gi"}),

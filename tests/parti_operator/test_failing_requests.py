@@ -43,7 +43,7 @@ OF_WRITES = [Answer(409), *(Answer(s, of_webhook=True) for s in (*REFUSALS, 404,
 BRIEF_MS, LASTING_MS = 9_000, 100_000
 WORK_S = 20  # the longest that a story takes from its failing request on
 EXTRAS = {"networkPolicy": {"enabled": True}, "backup": {"schedule": "@daily", "claimName": "b"}}
-GATEWAY = {"port": 8080, "routes": [{"path": "/{key}"}]}
+GATEWAY = {"port": 8080, "noStaleState": True, "routes": [{"path": "/{key}"}]}
 
 
 def uids(rig, kind):

@@ -11,7 +11,7 @@ from tests.parti_operator.defaults import particluster
 from tests.parti_operator.kstatus import verdict
 from tests.parti_operator.rig import Rig
 
-GATEWAY = {"port": 8080, "routes": [{"path": "/{key}"}]}
+GATEWAY = {"port": 8080, "noStaleState": True, "routes": [{"path": "/{key}"}]}
 
 
 def template(image):

@@ -24,7 +24,7 @@ from tests.parti_operator.encryption_helpers import (
 from tests.parti_operator.network_policies import admits
 from tests.parti_operator.tls_harness import TlsRig
 
-GATEWAY = {"port": 8080, "routes": [{"path": "/{key}"}]}
+GATEWAY = {"port": 8080, "noStaleState": True, "routes": [{"path": "/{key}"}]}
 INGRESS = {"app": "traefik"}
 
 

@@ -90,6 +90,17 @@ spec:
               message: metadata.name must begin with a letter and hold only lower-case letters, digits and hyphens, because Services are named after it
             - rule: "!has(self.spec.names) || !has(self.spec.names.service) || self.spec.names.service != self.metadata.name + '-peers'"
               message: names.service is the name of the Service by which the members find each other
+            # This applies at the creation. A resource that the operator has seen is left to it.
+            - rule: >-
+                (has(self.status) && has(self.status.observedGeneration) && self.status.observedGeneration > 0) ||
+                !has(self.spec.gateway) || has(self.spec.gateway.evictPath) ||
+                has(self.spec.gateway.partitionsPath) ||
+                (has(self.spec.gateway.noStaleState) && self.spec.gateway.noStaleState)
+              message: >-
+                a key that returns to a server would meet its stale memory: set gateway.evictPath or
+                gateway.partitionsPath, or set gateway.noStaleState to true if the server keeps no
+                state that can go stale
+              fieldPath: .spec.gateway
             # The number that the cluster has is always allowed: it takes back a split that has not begun.
             - rule: >-
                 self.spec.partitions % oldSelf.spec.partitions == 0 ||
@@ -467,8 +478,8 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                                 description: >-
                                   Hooks of the container. A worker needs none to hand partitions over.
-                                  The server of http or gateway gets a preStop hook; if it has its own,
-                                  that must first GET $PARTI_URL/wait-for-drain?pause=true&begin=true.
+                                  The server of http or gateway gets a preStop hook, which replaces a plain
+                                  sleep. Any other must first GET $PARTI_URL/wait-for-drain?pause=true&begin=true.
                               securityContext:
                                 type: object
                                 nullable: true
@@ -650,6 +661,20 @@ spec:
                       message: gateway.evictPath must contain the segment {key}, as /cache/{key} does
                     - rule: "!has(self.partitionsPath) || !has(self.protocol) || self.protocol != 'grpc'"
                       message: gateway.partitionsPath is not available with the protocol grpc
+                    # This compares routes of the same path. The operator also compares those that overlap.
+                    - rule: >-
+                        (has(self.allowKeyChange) && self.allowKeyChange) ||
+                        self.routes.all(n, oldSelf.routes.all(o, o.path != n.path) ||
+                        oldSelf.routes.exists(o, o.path == n.path &&
+                        (has(o.header) && o.header != '') == (has(n.header) && n.header != '') &&
+                        (has(o.query) && o.query != '') == (has(n.query) && n.query != '') &&
+                        (has(o.cookie) && o.cookie != '') == (has(n.cookie) && n.cookie != '') &&
+                        (!has(o.header) || !has(n.header) || o.header.lowerAscii() == n.header.lowerAscii()) &&
+                        (!has(o.query) || !has(n.query) || o.query == n.query) &&
+                        (!has(o.cookie) || !has(n.cookie) || o.cookie == n.cookie)))
+                      message: >-
+                        a route's key changes, so old and new pods would send one key to two servers: use a
+                        new path, or set gateway.allowKeyChange to true if no client uses this one now
                   properties:
                     protocol:
                       type: string
@@ -836,6 +861,16 @@ spec:
                       description: >-
                         A path such as /partitions, below which PUT and DELETE notify the server of the
                         partitions that it gains and loses.
+                    noStaleState:
+                      type: boolean
+                      description: >-
+                        States that the server keeps nothing in memory that goes stale while a key is
+                        elsewhere. A gateway needs this, evictPath or partitionsPath.
+                    allowKeyChange:
+                      type: boolean
+                      description: >-
+                        Accept routes that give a request another key than before. Until all pods and
+                        senders are replaced, such requests can reach two servers.
                 entities:
                   type: object
                   required: [store]

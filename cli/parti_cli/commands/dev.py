@@ -16,7 +16,7 @@ from parti_cli import output
 from parti_cli.commands.backup import restore_option
 from parti_cli.dev.cluster import START_TIMEOUT_S, STOP_TIMEOUT_S, DevCluster, Part
 from parti_cli.dev.entity_host import check_entities, entities_option, host_warnings
-from parti_cli.dev.gateway import check_worker, gateway_flags, gateway_option
+from parti_cli.dev.gateway import check_forgetting, check_worker, gateway_flags, gateway_option
 from parti_cli.dev.launching import application_environment, log_tail
 from parti_cli.dev.logs import PARTS, check_members, show_logs
 from parti_cli.dev.processes import is_paused, is_running
@@ -165,13 +165,15 @@ def up(  # noqa: PLR0913 - one for each option
     if command:
         explain_script(command[0])
     check_entities(entity_store, command, other_worker=bool(http_path or routes))
+    flags = gateway_flags(routes) + sidecar_flags(settings)
+    check_forgetting(routes, flags)
     with _note_on_interrupt("the new cluster was stopped"):
         cluster.up(
             members,
             partitions=partitions,
             worker=command,
             http_path=f"/{http_path.removeprefix('/')}" if http_path else "",
-            sidecar_arguments=gateway_flags(routes) + sidecar_flags(settings),
+            sidecar_arguments=flags,
             reload=reload,
             base_port=base_port,
             tls=tls,

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from parti_cli.convert.dependents import name_dependents
 from parti_cli.convert.draft import Draft
-from parti_cli.convert.gateway import add_gateway
+from parti_cli.convert.gateway import add_forgetting, add_gateway
 from parti_cli.convert.labels import follow_selectors, leave_out_labels
 from parti_cli.convert.manifests import Object
 from parti_cli.convert.obstacles import name_obstacles
@@ -81,6 +81,7 @@ def convert(
     name: str = "",
     port: int | None = None,
     container: str = "",
+    forgetting: Object | None = None,
 ) -> Draft:
     """Return the PartiCluster, which must not be used if it has refusals. Raises ValueError."""
     draft = Draft({"apiVersion": API_VERSION, "kind": KIND})
@@ -95,6 +96,7 @@ def convert(
     keep_defaults(draft, source)
     if routes:
         add_gateway(draft, source, routes, port, container)
+        add_forgetting(draft, forgetting or {})
         leave_out_labels(draft, source)
     else:
         draft.warnings.append(

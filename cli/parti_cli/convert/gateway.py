@@ -11,12 +11,16 @@ from parti_cli.convert.manifests import Object
 from parti_cli.convert.source import Source, name_of
 from parti_common.formats.gateway_routes import (
     Route,
+    check_evict_path,
     check_grpc_routes,
+    check_hook_path,
+    check_method,
     routes_from_objects,
 )
-from parti_common.kube.clusters import CLUSTER_LABEL, GATEWAY_PORT, GATEWAY_SERVICE_PORT, HTTP_PORT
+from parti_common.kube.clusters import CLUSTER_LABEL, GATEWAY_PORT, GATEWAY_SERVICE_PORT
+from parti_common.kube.stop_hooks import WAITING_HOOK, skips_handover
 
-__all__ = ["add_gateway"]
+__all__ = ["add_forgetting", "add_gateway"]
 
 _GATEWAY: Final = ("spec", "gateway")
 _PROBES: Final = ("readinessProbe", "livenessProbe", "startupProbe")
@@ -53,6 +57,19 @@ def add_gateway(
         draft.write(("spec", "service", "ports"), ports, text)
     _check_server(draft, server, port)
     _patch_services(draft, source, port)
+
+
+def add_forgetting(draft: Draft, fields: Object) -> None:
+    """Add the gateway's fields that say how the server forgets a key. Raises ValueError."""
+    gateway = draft.spec["gateway"]
+    speaks_grpc = gateway.get("protocol") == "grpc"
+    if speaks_grpc and "partitionsPath" in fields:
+        raise ValueError("--partitions-path is not available for a gRPC server: use --evict-path")
+    if path := fields.get("evictPath"):
+        (check_method if speaks_grpc else check_evict_path)(path)
+    for name in fields.keys() & {"evictPath", "partitionsPath"}:
+        check_hook_path(fields[name], routes_from_objects(gateway["routes"]))
+    gateway.update(fields)
 
 
 def _is_tcp(port: Object) -> bool:
@@ -137,13 +154,10 @@ def _check_server(draft: Draft, server: Object, port: int) -> None:
             f"{subject} is probed with HTTPS at port {port}, but the gateway speaks no TLS. Let an "
             "Ingress terminate TLS, and name a port for plain HTTP with --port."
         )
-    if "preStop" in server.get("lifecycle", {}):
+    if skips_handover(server):
         draft.warnings.append(
-            f"{subject} has a preStop hook, so it does not get the operator's. Requests fail "
-            "when a pod stops, unless yours first waits for the handover. If the image has sh and "
-            "curl, write `preStop: {exec: {command: [sh, -c, 'curl -s "
-            f'"http://127.0.0.1:{HTTP_PORT}/wait-for-drain?pause=true&begin=true"; '
-            "YOUR_COMMAND']}}`."
+            f"{subject} has a preStop hook that does not wait for the handover, so the operator "
+            f"will refuse it. If the image has sh and curl, write `{WAITING_HOOK}`."
         )
     for variable in _pod_address_variables(server):
         draft.warnings.append(

@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
 
 import click
 
 from parti_cli.dev.state import ClusterState, MemberState
 from parti_common.formats.gateway_routes import routes_from_flags, routes_to_json
 
-__all__ = ["check_worker", "gateway_flags", "gateway_option", "has_gateway", "member_gateway_flags"]
+__all__ = [
+    "check_forgetting",
+    "check_worker",
+    "gateway_environment",
+    "gateway_flags",
+    "gateway_option",
+    "has_gateway",
+    "member_gateway_flags",
+]
 
 _ROUTES = "--gateway-routes"
+_FORGETTING = ("--gateway-evict-path", "--gateway-partitions-path", "--gateway-no-stale-state")
 
 gateway_option = click.option(
     "--gateway",
@@ -21,7 +31,7 @@ gateway_option = click.option(
     help="The worker is an HTTP, WebSocket or gRPC server on $PORT, behind a gateway with this "
     "route, such as '/docs/{key}' or '/api,header=X-Tenant' (also query=, cookie=, pattern=, "
     "timeout=, sameSite=, mint, local); may be repeated. gRPC needs --set gateway_protocol=grpc. "
-    "Other options: --set gateway_save_ms=1s.",
+    "It needs --set with gateway_evict_path, gateway_partitions_path or gateway_no_stale_state.",
 )
 
 
@@ -39,6 +49,29 @@ def check_worker(routes: Sequence[str], command: Sequence[str], http_path: str |
         raise click.UsageError("--gateway needs a --worker")
     if routes and http_path:
         raise click.UsageError("--gateway and --http exclude each other: a member has one worker")
+
+
+def check_forgetting(routes: Sequence[str], flags: Sequence[str]) -> None:
+    """Raise UsageError unless the sidecars' flags say how the server forgets a key.
+
+    The sidecars check a file of settings themselves.
+    """
+    given = dict(pairwise([*flags, "true"]))  # a switch may lack its value
+    if routes and "--config" not in flags and not any(map(given.get, _FORGETTING)):
+        raise click.UsageError(
+            "a key that returns to a server would meet its stale memory: add --set "
+            "'gateway_evict_path=/cache/{key}' or --set gateway_partitions_path=/partitions, or "
+            "--set gateway_no_stale_state=true if the server keeps no state that can go stale"
+        )
+
+
+def gateway_environment(state: ClusterState) -> dict[str, str]:
+    """Return the variable that spares a sidecar the check that `check_forgetting` has made.
+
+    So members can also be added to a cluster that an earlier version has started.
+    """
+    is_checked = has_gateway(state) and "--config" not in state.arguments
+    return {"PARTI_GATEWAY_NO_STALE_STATE": "true"} if is_checked else {}
 
 
 def has_gateway(state: ClusterState) -> bool:

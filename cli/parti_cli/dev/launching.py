@@ -12,7 +12,7 @@ import uuid
 from collections.abc import Sequence
 from pathlib import Path
 
-from parti_cli.dev.gateway import has_gateway, member_gateway_flags
+from parti_cli.dev.gateway import gateway_environment, has_gateway, member_gateway_flags
 from parti_cli.dev.processes import Process, is_running, spawn
 from parti_cli.dev.state import Addresses, ClusterFiles, ClusterState, MemberState
 from parti_cli.errors import DevClusterError
@@ -111,7 +111,7 @@ def start_sidecar(
     return spawn(
         [*command, *flags, *state.arguments, *member.arguments],
         log=files.log(member.name, "sidecar"),
-        environment=import_path_environment(),
+        environment=import_path_environment() | gateway_environment(state),
         directory=folder,
     )
 

@@ -27,6 +27,7 @@ from parti_operator.children.stop_hooks import (
     add_service_pause,
     default_hook,
     let_hooks_begin_drain,
+    replace_servers_sleep,
     with_drain_source,
 )
 from parti_operator.children.tls_files import tls_volume, with_tls
@@ -46,6 +47,7 @@ def pod_template(
     template: dict[str, Any] = _without_nulls(cluster.template)
     template["metadata"] = _metadata(cluster, template.get("metadata", {}))
     pod = template["spec"]
+    replace_servers_sleep(cluster, pod)
     # Add the Service's preStop hook first, because it also does the work of an HTTP worker's hook.
     add_service_pause(cluster, pod)
     for container in pod["containers"]:

@@ -2,7 +2,8 @@
 
 Kubernetes signals a terminating pod's containers while proxies still send it new connections. The
 hook delays the signal. It calls the sidecar, because an image may have no `sleep` command and
-Kubernetes 1.29 has no sleep action. A container with a hook of its own keeps that.
+Kubernetes 1.29 has no sleep action. A container with a hook of its own keeps that, unless it is
+the server's and only sleeps.
 
 The server's hook also begins the handover, because the sidecar's own hook has to start a process,
 which can take any time on a busy node.
@@ -13,10 +14,23 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from parti_common.kube.stop_hooks import only_sleeps
 from parti_operator import names
 from parti_operator.children.common import digest
 from parti_operator.spec import ClusterSpec
 from parti_operator.spec.template_rules import running_containers
+
+
+def replace_servers_sleep(cluster: ClusterSpec, pod: Mapping[str, Any]) -> None:
+    """Replace the server's hook if it only sleeps. The default hook pauses too, and hands over."""
+    for container in pod["containers"]:
+        is_server = cluster.server is not None and container["name"] == cluster.server.container
+        if is_server and (only_sleeps(container) or _has_empty_hook(container)):
+            container["lifecycle"]["preStop"] = default_hook(names.SERVICE_PAUSE_PATH)
+
+
+def _has_empty_hook(container: Mapping[str, Any]) -> bool:
+    return bool(container.get("lifecycle", {}).get("preStop") == {})
 
 
 def add_service_pause(cluster: ClusterSpec, pod: Mapping[str, Any]) -> None:

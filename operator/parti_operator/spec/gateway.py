@@ -35,6 +35,8 @@ _PATHS: Final = {
     "partitionsPath": "PARTI_GATEWAY_PARTITIONS_PATH",
     "healthPath": "PARTI_GATEWAY_HEALTH_PATH",
 }
+_HOOKS: Final = ("evictPath", "partitionsPath")
+HOOK_VARIABLES: Final = frozenset(_PATHS[field] for field in _HOOKS)
 _REQUESTS_MAX: Final = 1_000_000
 _LIMITS: Final = {
     "maxRequests": "PARTI_GATEWAY_REQUESTS_MAX",
@@ -60,6 +62,8 @@ def read_gateway(spec: Section) -> Gateway | None:
     _check_hooks(given, routes, speaks_grpc=speaks_grpc)
     return Gateway(
         speaks_grpc=speaks_grpc,
+        forgets=_is_on(given, "noStaleState") or any(map(given.has, _HOOKS)),
+        allows_key_change=_is_on(given, "allowKeyChange"),
         server=server,
         routes=routes,
         closing_ms=derive_gateway_times(
@@ -85,8 +89,12 @@ def sender_settings(gateway: Gateway) -> dict[str, str]:
     return {**kept, _ADDRESS: f"127.0.0.1:{names.GATEWAY_PORT}"}
 
 
+def _is_on(given: Section, field: str) -> bool:
+    return given.has(field) and given.flag(field)
+
+
 def _operation_variables(given: Section) -> Iterator[tuple[str, str]]:
-    if given.has("accessLog") and given.flag("accessLog"):
+    if _is_on(given, "accessLog"):
         yield "PARTI_GATEWAY_ACCESS_LOG", "true"
     for field in filter(given.has, _LIMITS):
         yield _LIMITS[field], str(given.number(field, 1, _REQUESTS_MAX))
@@ -114,7 +122,7 @@ def _check_hooks(given: Section, routes: tuple[Route, ...], *, speaks_grpc: bool
     """Reject hook paths and routes with which the sidecar would not start."""
     if speaks_grpc:
         _check_grpc(given, routes)
-    for field in filter(given.has, ("evictPath", "partitionsPath")):
+    for field in filter(given.has, _HOOKS):
         path = given.text(field)
         try:
             has_key = field == "evictPath" and not speaks_grpc

@@ -302,22 +302,6 @@ def _budget_and_quorum(cluster: ClusterSpec) -> str:
     )
 
 
-def _own_stop_hook(cluster: ClusterSpec) -> str:
-    if cluster.server is None:
-        return ""
-    name = cluster.server.container
-    server = next(each for each in _pod(cluster)["containers"] if each["name"] == name)
-    hook = (server.get("lifecycle") or {}).get("preStop")
-    if not hook or names.WAIT_FOR_DRAIN_PATH in str(hook):
-        return ""
-    pause = "" if cluster.gateway is None else "pause=true&"
-    path = f"{names.WAIT_FOR_DRAIN_PATH}?{pause}begin=true"
-    return (
-        f"container {name} has its own preStop hook: start it with a GET of "
-        f"{names.HTTP_URL}{path}, or messages fail when its pod terminates"
-    )
-
-
 def _account_without_token(cluster: ClusterSpec) -> str:
     pod = _pod(cluster)
     account = pod.get("serviceAccountName") or pod.get("serviceAccount")
@@ -342,7 +326,6 @@ _WARNINGS = (
     _ephemeral_state,
     _budget_and_quorum,
     slow_election_warning,
-    _own_stop_hook,
     unused_probe_warning,
     _account_without_token,
     _peers_without_policy,

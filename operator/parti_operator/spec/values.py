@@ -194,6 +194,8 @@ class Gateway:
     closing_ms: int  # the time to finish responses plus the time to save
     settings: tuple[tuple[str, str], ...]  # variables of a member's sidecar
     speaks_grpc: bool = False
+    forgets: bool = False  # the server is told to drop stale state, or is said to keep none
+    allows_key_change: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -22,11 +22,12 @@ from parti_sidecar.storage.snapshots import SnapshotFiles
 from parti_sidecar.storage.witness import WITNESS_NAME, create_witness
 
 PEER_IPS_NAME = "peer-ips.json"  # where other members were last seen
+ROUTES_NAME = "gateway-routes.json"  # the gateway's routes at the previous start
 _CREATING_NAME = "creating.db"
 # The name prefixes of the files that hold a member's state.
 _MEMBER_FILES = (DATABASE_NAME, WITNESS_NAME, "snapshot")
 # Entries that hold no member state; ext file systems have "lost+found" in their root.
-_NOT_OURS = frozenset({LOCK_NAME, PEER_IPS_NAME, "lost+found"})
+_NOT_OURS = frozenset({LOCK_NAME, PEER_IPS_NAME, ROUTES_NAME, "lost+found"})
 
 
 def ensure_member(data_dir: Path, new_member_id: MemberId, step_hook: StepHook) -> None:

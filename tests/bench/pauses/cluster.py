@@ -59,7 +59,11 @@ class Pod:
         settings |= {
             "host": {"HOST_APP_URL": url, "HOST_STORE": cluster.store},
             "http": {"WORKER_URL": f"{url}/messages", "WORKER_HEALTH_PATH": "/health"},
-            "gateway": {"GATEWAY_SERVER_URL": url, "GATEWAY_ROUTES": '[{"path": "/k/{key}"}]'},
+            "gateway": {
+                "GATEWAY_SERVER_URL": url,
+                "GATEWAY_ROUTES": '[{"path": "/k/{key}"}]',
+                "GATEWAY_NO_STALE_STATE": "true",
+            },
         }.get(cluster.way, {})
         own = {f"PARTI_{name}": value for name, value in settings.items()}
         return own | cluster.variables | {"PORT": str(port)}

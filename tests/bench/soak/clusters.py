@@ -140,7 +140,9 @@ class Cluster:
             *("--gateway-server-url", f"http://{HOST}:{port}", "--gateway-health-path", "/health"),
             *("--gateway-requests-max", "64"),
         ]
-        await self._add(pod.name, "sidecar", [*sidecar, *flags])
+        await self._add(
+            pod.name, "sidecar", [*sidecar, *flags], PARTI_GATEWAY_NO_STALE_STATE="true"
+        )
         arguments = (str(port), str(self.folder / "accounts"))
         await self._add(pod.name, "server", TODAY.with_sdk("tests.bench.soak.server", *arguments))
 

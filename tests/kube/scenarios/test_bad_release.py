@@ -29,7 +29,7 @@ print(urllib.request.urlopen(sys.argv[1], timeout=40).read().decode())
 
 @pytest.fixture(scope="module", autouse=True)
 def _serving(harness):
-    gateway = {"port": PORT, "routes": [{"path": "/carts/{key}"}]}
+    gateway = {"port": PORT, "noStaleState": True, "routes": [{"path": "/carts/{key}"}]}
     harness.apply(template=template(harness), gateway=gateway, **PATIENT)
     harness.wait_whole(DEADLINE_S)
     url = f"http://{harness.kubectl.json('service', NAME)['spec']['clusterIP']}"

@@ -45,7 +45,7 @@ def _serving(harness):
     server["ports"] = [{"containerPort": SERVER_PORT}]
     harness.apply(
         template={"spec": {"containers": [server]}},
-        gateway={"port": SERVER_PORT, "routes": [{"path": "/carts/{key}"}]},
+        gateway={"port": SERVER_PORT, "noStaleState": True, "routes": [{"path": "/carts/{key}"}]},
         networkPolicy={"enabled": True},
         **PATIENT,
     )
@@ -73,7 +73,13 @@ def grpc_harness(second_harness):
     routes = [{"path": "/shop.Carts", "header": "x-cart"}]
     second_harness.apply(
         template={"spec": {"containers": [server]}},
-        gateway={"port": SERVER_PORT, "protocol": "grpc", "routes": routes, "accessLog": True},
+        gateway={
+            "port": SERVER_PORT,
+            "protocol": "grpc",
+            "noStaleState": True,
+            "routes": routes,
+            "accessLog": True,
+        },
         service={"annotations": H2C},
         **PATIENT,
     )

@@ -25,7 +25,7 @@ from tests.kube.testbed.api import condition
 from tests.parti_operator.kstatus import verdict
 
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(1200)]
-GATEWAY = {"port": PORT, "routes": [{"path": "/carts/{key}"}]}
+GATEWAY = {"port": PORT, "noStaleState": True, "routes": [{"path": "/carts/{key}"}]}
 HEALTH = {"Current": "Healthy", "InProgress": "Progressing", "Failed": "Degraded"}
 CRASHING, SLOW, NEEDS_SECRET = "crashing", "slow", "needs-secret"
 # Only one pod starts slowly, which saves five minutes.

@@ -41,7 +41,7 @@ def _serving(harness):
     server["livenessProbe"] = {**probe("/alive"), "initialDelaySeconds": 20}
     harness.apply(
         template={"spec": {"containers": [server]}},
-        gateway={"port": PORT, "routes": [{"path": "/carts/{key}"}]},
+        gateway={"port": PORT, "noStaleState": True, "routes": [{"path": "/carts/{key}"}]},
         **PATIENT,
     )
     harness.wait_whole(DEADLINE_S)

@@ -17,6 +17,7 @@ from tests.support.layout import ROOT
 from tests.support.optional import cannot
 
 ROUTE = "--route=/carts/{key}"
+STATED = "--no-stale-state"
 _PUBLIC = Path(os.environ.get("PARTI_DEPLOYMENTS", ROOT / "../shared/deployments"))
 
 
@@ -53,10 +54,11 @@ def thing(kind, name, spec=None, **fields):
     return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec, **fields}
 
 
-def run(given, *options):
+def run(given, *options, forgets=True):
     """Run the command with a text, or with a list of objects, on its standard input."""
     text = json.dumps(given) if isinstance(given, list) else given
-    arguments = ["convert", "-f", "-", *options]
+    stated = [STATED] if forgets and any(each.startswith("--route") for each in options) else []
+    arguments = ["convert", "-f", "-", *options, *stated]
     return CliRunner().invoke(plugin, arguments, input=text, catch_exceptions=False)
 
 

@@ -233,7 +233,15 @@ def test_the_steps_delete_only_the_budget_of_the_deployment():
 
 def test_the_warning_and_the_reference_show_the_same_stop_hook():
     [text] = warnings(
-        run([deployment(containers=[app(lifecycle={"preStop": {}})]), service()], ROUTE)
+        run(
+            [
+                deployment(
+                    containers=[app(lifecycle={"preStop": {"exec": {"command": ["flush"]}}})]
+                ),
+                service(),
+            ],
+            ROUTE,
+        )
     )
     hook = text.split("`")[1]
     assert hook in (DOCS / "reference/particluster.md").read_text("utf-8")
@@ -339,7 +347,11 @@ GROUP = {"securityContext": {"fsGroup": 1}}
         ([deployment(dnsPolicy="None")], "dnsPolicy None", "dnsConfig"),
         ([deployment(resources={"limits": {"memory": "1Gi"}})], "pod's own", "sidecar.resources"),
         ([deployment(resources={"requests": {"cpu": 1}})], "pod's own", "sidecar.resources"),
-        ([deployment(containers=[app(lifecycle={"preStop": {}})])], "preStop", "/wait-for-drain"),
+        (
+            [deployment(containers=[app(lifecycle={"preStop": {"exec": {"command": ["flush"]}}})])],
+            "preStop",
+            "/wait-for-drain",
+        ),
         ([deployment(containers=[app(envFrom=[{}])])], "PORT=8080", "name it in env"),
         ([deployment(containers=[app(env=LABEL)])], "label app", "value orders"),
         (

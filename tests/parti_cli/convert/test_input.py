@@ -15,7 +15,15 @@ from parti_cli.convert.source import WORKLOADS
 from parti_cli.errors import CliError
 from parti_cli.kube.kubectl import Kubectl
 from parti_cli.plugin import plugin
-from tests.parti_cli.convert.deployments import ROUTE, app, cluster_of, deployment, run, service
+from tests.parti_cli.convert.deployments import (
+    ROUTE,
+    STATED,
+    app,
+    cluster_of,
+    deployment,
+    run,
+    service,
+)
 from tests.parti_cli.convert.scalars import PLAIN_VALUES
 
 OBJECTS = [service(), deployment(annotations={"note": "Zoë's 🛒\n\tcart: #1\n"})]
@@ -73,7 +81,7 @@ def test_files_and_folders_are_read_together(tmp_path):
     (tmp_path / "base" / "service.json").write_text(json.dumps(OBJECTS[0]))
     (tmp_path / "deployment").write_text(json.dumps(OBJECTS[1]))
     files = ["-f", str(tmp_path / "base"), "-f", str(tmp_path / "deployment")]
-    result = CliRunner().invoke(plugin, ["convert", *files, ROUTE])
+    result = CliRunner().invoke(plugin, ["convert", *files, ROUTE, STATED])
     assert result.output == run(YAML, ROUTE).output
 
 
@@ -161,7 +169,7 @@ def cluster(monkeypatch):
 
 
 def test_the_steps_address_the_cluster_that_was_read(cluster):
-    result = CliRunner().invoke(plugin, ["convert", "orders", ROUTE, "--context=my test"])
+    result = CliRunner().invoke(plugin, ["convert", "orders", ROUTE, STATED, "--context=my test"])
     assert result.stdout == run([deployment(), service()], ROUTE, "-n", "shop").stdout
     commands = [line for line in result.stderr.splitlines() if line.startswith("  kubectl")]
     assert [line.endswith("--namespace shop --context 'my test'") for line in commands] == [
@@ -174,11 +182,36 @@ def test_a_scaled_object_is_read_from_the_cluster(cluster):
     spec = {"scaleTargetRef": {"name": "orders"}}
     scaler = {"kind": "ScaledObject", "metadata": {"name": "queue"}, "spec": spec}
     cluster["scaledobjects.keda.sh"] = {"kind": "List", "items": [scaler]}
-    assert "ScaledObject queue" in CliRunner().invoke(plugin, ["convert", "orders", ROUTE]).stderr
+    assert (
+        "ScaledObject queue"
+        in CliRunner().invoke(plugin, ["convert", "orders", ROUTE, STATED]).stderr
+    )
 
 
 def test_a_kind_that_cannot_be_read_is_named(cluster):
     cluster["serviceaccounts"] = "Error from server (Forbidden)"
-    result = CliRunner().invoke(plugin, ["convert", "orders", ROUTE])
+    result = CliRunner().invoke(plugin, ["convert", "orders", ROUTE, STATED])
     assert result.exit_code == 0
     assert "ignores the serviceaccounts: Error from server (Forbidden)" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("option", "fields"),
+    [
+        (STATED, {"noStaleState": True}),
+        ("--evict-path=/cache/{key}", {"evictPath": "/cache/{key}"}),
+        ("--partitions-path=/partitions", {"partitionsPath": "/partitions"}),
+    ],
+)
+def test_the_gateway_gets_the_chosen_way_to_forget(option, fields):
+    gateway = cluster_of(run([deployment()], ROUTE, option, forgets=False))["spec"]["gateway"]
+    assert {name: gateway[name] for name in gateway.keys() - {"port", "routes"}} == fields
+
+
+@pytest.mark.parametrize(
+    ("options", "named"),
+    [((ROUTE,), STATED), ((STATED,), "add --route"), ((ROUTE, "--evict-path=/cache"), "{key}")],
+)
+def test_a_gateway_needs_a_valid_way_to_forget(options, named):
+    result = run([deployment()], *options, forgets=False)
+    assert (result.exit_code != 0, result.stdout, named in result.stderr) == (True, "", True)

@@ -15,6 +15,7 @@ from parti_cli.convert.manifests import objects_of
 from parti_cli.convert.source import choose_source
 from parti_common.formats.gateway_routes import routes_from_flags
 from parti_common.kube import clusters
+from parti_common.kube.stop_hooks import only_sleeps
 from parti_operator.children.sidecar_container import USER_ID
 from tests.charts import crd
 from tests.parti_cli.convert.deployments import (
@@ -40,7 +41,9 @@ def without_allowed_differences(new, old, *, has_route):
         # 2. Variables that the container did not set.
         added = ADDED_VARIABLES - {each["name"] for each in before.get("env", ())}
         container["env"] = [each for each in container.get("env", ()) if each["name"] not in added]
-        # 3. A stop hook, if it had none.
+        # 3. A stop hook, if it had none. The server's also replaces a plain sleep.
+        if has_route and only_sleeps(before) and not only_sleeps(container):
+            container["lifecycle"]["preStop"] = before["lifecycle"]["preStop"]
         if "preStop" not in before.get("lifecycle", {}):
             container.get("lifecycle", {}).pop("preStop", None)
     # 4. A longer grace period.

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 from click.testing import CliRunner
 
-from parti_cli.dev.gateway import gateway_flags, member_gateway_flags
+from parti_cli.dev.gateway import check_forgetting, gateway_flags, member_gateway_flags
 from parti_cli.dev.launching import application_environment, planned_addresses
+from parti_cli.dev.settings import sidecar_flags
 from parti_cli.dev.state import ClusterState, MemberState
 from parti_cli.main import root
 
@@ -18,6 +19,8 @@ from parti_cli.main import root
         (["--gateway", "/docs/{key}", "--worker", "true", "--http"], "--http"),
         (["--gateway", "/docs/{key}", "--worker", "true", "--entities"], "--entities"),
         (["--gateway", "/docs", "--worker", "true"], "/docs has no key"),
+        (["--gateway", "/{key}", "--worker", "true"], "gateway_no_stale_state"),
+        (["--gateway", "/{key}", "--worker", "true", "--set", "gateway_evict_path="], "stale"),
     ],
 )
 def test_a_wrong_use_starts_nothing(tmp_path, options, named):
@@ -35,3 +38,17 @@ def test_a_member_has_fixed_ports_below_a_base_port_and_programs_find_its_gatewa
         "http://localhost:7014",
     ]
     assert application_environment(member)["PARTI_GATEWAY_URL"] == "http://127.0.0.1:7016"
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "gateway_evict_path=/cache/{key}",
+        "gateway_partitions_path=/partitions",
+        "gateway_no_stale_state=true",
+        "gateway_no_stale_state",
+        "config=sidecar.yaml",
+    ],
+)
+def test_each_way_to_forget_is_accepted(setting):
+    assert check_forgetting(["/{key}"], sidecar_flags([setting])) is None

@@ -13,7 +13,7 @@ from parti_operator.children import (
     pod_template,
     stateful_set,
 )
-from parti_operator.spec import InvalidSpecError, warnings
+from parti_operator.spec import InvalidSpecError
 from parti_sidecar.config.sources import load_config, parse_arguments
 from tests.parti_operator.children.sample_applications import HTTP, two, variables
 from tests.parti_operator.defaults import cluster_spec
@@ -68,12 +68,11 @@ def test_only_the_http_worker_gets_the_port_and_the_hook(spec: dict[str, Any]) -
     assert {variables(each)["PARTI_URL"] for each in (*others, server)} == {"http://127.0.0.1:5103"}
 
 
-@pytest.mark.parametrize(("command", "warned"), [("flush", 1), ("get /wait-for-drain; flush", 0)])
-def test_a_users_prestop_hook_is_kept(command: str, warned: int) -> None:
+@pytest.mark.parametrize("command", ["flush", "get /wait-for-drain; flush"])
+def test_a_users_prestop_hook_is_kept(command: str) -> None:
     own = {"preStop": {"exec": {"command": ["sh", "-c", command]}}}
     cluster = cluster_spec(http={**HTTP, "container": "app"}, template=two(lifecycle=own))
     assert pod_template(cluster)["spec"]["containers"][1]["lifecycle"] == own
-    assert len(warnings(cluster)) == warned
 
 
 def test_http_and_tracing_fields_change_the_pod_spec_hash() -> None:

@@ -17,9 +17,7 @@ from parti_operator.children import (
     pod_template,
     stateful_set,
 )
-from parti_operator.kube.api import EVENT, POD
-from parti_operator.plan.rollout.route_changes import key_change_warning
-from parti_operator.spec import InvalidSpecError, warnings
+from parti_operator.spec import InvalidSpecError
 from parti_operator.spec.gateway import sender_settings
 from parti_sidecar.config.settings import GatewaySettings, shown
 from parti_sidecar.config.sources import load_config, parse_arguments
@@ -28,10 +26,9 @@ from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.injection.reviews import answer, injected, pod, running, settings
 from tests.parti_operator.kubernetes_schemas import validate
 from tests.parti_operator.network_policies import admits
-from tests.parti_operator.rig import Rig
 
 DOCS = {"path": "/docs/{key}"}
-GATEWAY: dict[str, Any] = {"port": 8080, "routes": [DOCS]}
+GATEWAY: dict[str, Any] = {"port": 8080, "noStaleState": True, "routes": [DOCS]}
 PATHS = {"evictPath": "/cache/{key}", "healthPath": "/up", "partitionsPath": "/parts"}
 PORTS = [{"name": "http", "containerPort": 8080}, {"name": "metrics", "containerPort": 9090}]
 WEB = {"name": "web", "port": 443, "targetPort": 5106}
@@ -121,12 +118,6 @@ def test_only_the_server_gets_the_port_and_a_hook_that_outlasts_the_endpoint() -
     )
     assert ("PORT" in variables(other), "lifecycle" in other) == (False, False)
     assert variables(other)["PARTI_GATEWAY_URL"] == "http://127.0.0.1:5106"
-
-
-def test_a_server_with_its_own_hook_gets_a_warning() -> None:
-    template = two(ports=PORTS, lifecycle={"preStop": {"exec": {"command": ["flush"]}}})
-    [warning] = warnings(cluster_spec(gateway=GATEWAY, template=template))
-    assert "/wait-for-drain?pause=true" in warning
 
 
 def test_each_field_changes_the_pod_spec_hash() -> None:
@@ -245,54 +236,3 @@ def test_a_service_that_bypasses_the_gateway_is_rejected(ports: list[Any], path:
     with pytest.raises(InvalidSpecError) as caught:
         cluster_spec(gateway=GATEWAY, template=ported(), service={"ports": ports})
     assert [each.path for each in caught.value.problems] == [f"spec.service.ports{path}"]
-
-
-API = {"path": "/api", "header": "X-Tenant"}
-
-
-@pytest.mark.parametrize(
-    ("before", "after", "named"),
-    [
-        ([API], [{**API, "header": "x-tenant"}], ""),
-        ([DOCS], [{**DOCS, "pattern": "[a-z]+$"}, API], ""),
-        ([DOCS, API], [API], ""),
-        ([API], [{"path": "/api/v2", "header": "X-Tenant"}, API], ""),
-        ([API], [{"path": "/api", "query": "tenant"}], "/api changes from the header x-tenant"),
-        ([API], [{"path": "/api/{key}"}], "to path segment 2"),
-        ([DOCS], [{"path": "/docs/shared/{key}"}, DOCS], "/docs/shared/{key}"),
-        ([{"path": "/", "local": True}], [API, {"path": "/", "local": True}], "from none"),
-    ],
-)
-def test_only_routes_that_change_a_key_cause_a_warning(
-    before: list[Any], after: list[Any], named: str
-) -> None:
-    old, new = (
-        stateful_set(cluster_spec(gateway={**GATEWAY, "routes": routes}), 3)
-        for routes in (before, after)
-    )
-    warning = key_change_warning(old, new)
-    assert (named in warning, bool(warning)) == (True, bool(named)), warning
-
-
-@pytest.mark.slow
-def test_a_roll_that_changes_a_key_is_reported_and_completes() -> None:
-    rig = Rig()
-
-    def reasons() -> list[str]:
-        return [event["reason"] for event in rig.kube.all(EVENT)]
-
-    def uids() -> set[str]:
-        return {each["metadata"]["uid"] for each in rig.kube.all(POD)}
-
-    async def main() -> None:
-        run = await rig.operator()
-        rig.create(gateway={**GATEWAY, "routes": [API]})
-        await rig.until(lambda: rig.is_settled(3), "ready")
-        assert "SpecWarning" not in reasons()
-        before = uids()
-        rig.change(gateway={**GATEWAY, "routes": [{"path": "/api", "cookie": "tenant"}]})
-        await rig.until(lambda: rig.is_settled(3) and not before & uids(), "rolled")
-        await run.end()
-
-    rig.play(main)
-    assert "SpecWarning" in reasons()

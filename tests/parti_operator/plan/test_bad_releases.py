@@ -55,7 +55,12 @@ def deploy(harness, image, *, port=8080, port_name="web", has_gateway=False):
         app["startupProbe"] = {"failureThreshold": 2 * SLOW_START_MS // 10_000}
     harness.edit(
         template={"spec": {"containers": [app], "serviceAccountName": image.replace(":", "-")}},
-        gateway={"port": port, "routes": [{"path": "/{key}"}], "finishTime": "1s"}
+        gateway={
+            "port": port,
+            "noStaleState": True,
+            "routes": [{"path": "/{key}"}],
+            "finishTime": "1s",
+        }
         if has_gateway
         else None,
     )

@@ -94,7 +94,8 @@ class Cluster:
         await self.until_spread()
 
     def _start_sidecar(self, host, *arguments):
-        self._run(host, [*self.programs[host].sidecar, *arguments])
+        command = [*self.programs[host].sidecar, *arguments]
+        self._run(host, command, PARTI_GATEWAY_NO_STALE_STATE="true")  # releases ignore variables
         self._sidecars[host] = self._processes[-1], arguments
 
     def pid(self, host):

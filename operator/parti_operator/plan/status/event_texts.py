@@ -12,18 +12,16 @@ from itertools import chain
 
 from parti_operator.actions import (
     Action,
-    ApplyChild,
     GrowClaim,
     SetIntent,
     SetPolicy,
     TransferLeader,
 )
 from parti_operator.names import ConditionType, EventReason
-from parti_operator.observed import ChildKey, Intent
+from parti_operator.observed import Intent
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods
 from parti_operator.plan.model.values import Event
-from parti_operator.plan.rollout.route_changes import key_change_warning
 from parti_operator.plan.status.conditions import message_of, was_paused
 from parti_operator.plan.status.findings import Findings
 from parti_operator.plan.status.missing_workers import worker_events
@@ -76,15 +74,7 @@ def _of_action(state: ClusterState, action: Action) -> Event | None:
         return Event(EventReason.LEADER_TRANSFERRED, text)
     if isinstance(action, GrowClaim):
         return Event(EventReason.STORAGE_GROWN, f"{action.claim} grows to {action.size}")
-    return _of_child(state, action) if isinstance(action, ApplyChild) else None
-
-
-def _of_child(state: ClusterState, action: ApplyChild) -> Event | None:
-    """Return a warning if the action writes a StatefulSet whose routes change a request's key."""
-    kind, name = action.child["kind"], action.child["metadata"]["name"]
-    live = state.observed.children.get(ChildKey(kind, name))
-    text = key_change_warning(live, action.child) if live and kind == "StatefulSet" else ""
-    return Event(EventReason.SPEC_WARNING, text, warning=True) if text else None
+    return None
 
 
 def _of_policy(state: ClusterState, action: SetPolicy) -> Event:

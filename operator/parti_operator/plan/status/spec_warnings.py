@@ -10,12 +10,14 @@ from parti_operator.plan.settings.voter_nodes import shared_node_warnings
 from parti_operator.plan.status.bypasses import bypass_warnings
 from parti_operator.plan.status.storage_classes import class_warnings
 from parti_operator.spec import warnings
+from parti_operator.spec.server_rules import server_warnings
 
 
 def spec_warnings(state: ClusterState) -> list[str]:
     """Return all warnings for the status."""
     return [
         *_of_spec(state),
+        *server_warnings(state.spec),
         *shared_node_warnings(state),
         *class_warnings(state),
         *_of_deleted_claims(state),

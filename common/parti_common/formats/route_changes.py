@@ -1,43 +1,28 @@
 """Detect a change of the gateway's routes that gives a request another key. Pure.
 
-During the roll, old and new pods would send such a request to different owners, so one document
-could be open at two servers.
+During a rolling update, old and new members would send such a request to different owners, so one
+document could be open at two servers. The operator and the sidecar share this rule.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from itertools import product, zip_longest
-from typing import Any
 
-from parti_common.formats.gateway_routes import KEY, Route, routes_from_json
-from parti_operator import names
+from parti_common.formats.gateway_routes import KEY, Route
 
 
-def key_change_warning(before: Mapping[str, Any], after: Mapping[str, Any]) -> str:
-    """Return a warning if the routes of two StatefulSets disagree on a request's key, or ""."""
-    old, new = _routes_of(before), _routes_of(after)
+def key_change(old: Sequence[Route], new: Sequence[Route]) -> str:
+    """Describe a request on whose key the two lists disagree; return "" if there is none."""
     for first, second in product(old, new):
         path = _common_path(first, second)
         was, now = _match(old, path), _match(new, path)
         if was is not None and now is not None and _key_source(was) != _key_source(now):
             return (
-                f"gateway.routes: the key of /{'/'.join(path)} changes from {_key_source(was)} to"
-                f" {_key_source(now)}. Until all pods and senders are replaced, such requests can"
-                " reach two servers: prefer a new path for the new key"
+                f"the key of /{'/'.join(path)} changes from {_key_source(was)} to"
+                f" {_key_source(now)}, so old and new members would send one key to two servers"
             )
     return ""
-
-
-def _routes_of(stateful_set: Mapping[str, Any]) -> tuple[Route, ...]:
-    """Return the routes in the sidecar's variables; none if they are absent or were damaged."""
-    containers = stateful_set["spec"]["template"]["spec"].get("initContainers") or ()
-    sidecars = (each for each in containers if each["name"] == names.SIDECAR_CONTAINER)
-    values = {row["name"]: row.get("value", "") for each in sidecars for row in each.get("env", ())}
-    try:
-        return routes_from_json(values.get(names.GATEWAY_ROUTES_VARIABLE, "").replace("$$", "$"))
-    except ValueError:
-        return ()
 
 
 def _common_path(first: Route, second: Route) -> list[str]:
