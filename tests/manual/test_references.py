@@ -141,7 +141,7 @@ def test_metrics_named_on_pages_exist() -> None:
     named = {
         word for page in PAGES for word in words(page) if re.fullmatch(r"parti_[a-z_]+[a-z]", word)
     }
-    assert named - known - PACKAGES == set()
+    assert named - known - PACKAGES - {*removed().values()} == set()
 
 
 def test_every_metric_that_asks_for_an_alert_is_explained() -> None:
