@@ -125,7 +125,7 @@ def make_due(postgres: Postgres | Replicated, schema: str = "public", where: str
     """
     postgres.sql(f"""DO $$ DECLARE due record; BEGIN
         FOR due IN SELECT kind, key, name FROM {schema}.parti_due WHERE {where} LOOP
-            UPDATE {schema}.parti_due SET at_ms = 1
+            UPDATE {schema}.parti_due SET at_ms = 2
             WHERE kind = due.kind AND key = due.key AND name = due.name;
             COMMIT;
         END LOOP; END $$""")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from parti.entities import _limits as limits
@@ -13,6 +15,7 @@ from parti.testing._fake import resume_at
 from tests.parti.entities.databases import on_both
 from tests.parti.entities.tapped import execute
 from tests.parti.entities.tells.post import FAULTS, Post, numbered, stored
+from tests.support.waiting import until
 
 
 class Plain(MemoryStore):
@@ -104,17 +107,43 @@ async def test_a_lane_whose_first_tell_was_deleted_by_hand_continues(box, store,
     assert [await box.entity(Post, key).read() for key in "bd"] == [["1", "2"], []]
 
 
+@pytest.mark.slow_cases
 @on_both
-async def test_a_reminder_that_0_14_saved_for_the_time_0_runs(box, url):
+@pytest.mark.parametrize(("at_ms", "name"), [(0, "x"), (1, "x"), (1, "é")])
+async def test_reminders_that_0_14_saved_for_the_earliest_times_run(box, url, at_ms, name):
     FAULTS["x"] = OSError()
-    await box.entity(Post, "a").plan("x")
+    for key in "abc":
+        await box.entity(Post, key).plan("x")
     await box.advance()
     await box.worker.stop()
     FAULTS.clear()
-    await execute(url, "UPDATE parti_due SET at_ms = 0")
+    await execute(url, f"UPDATE parti_due SET at_ms = {at_ms}, name = '{name}'")
     await box.restart()
     await box.advance()
-    assert await box.entity(Post, "a").read() == ["x"]
+    assert [await box.entity(Post, key).read() for key in "abc"] == [["x"]] * 3
+
+
+@pytest.mark.parametrize("when", ["parked", "woken"])
+async def test_a_tell_that_a_restore_has_undone_is_not_saved_again(box, store, when):
+    FAULTS["0"] = OSError()
+    await box.entity(Post, "a").send("b", "0", *(["1"] if when == "woken" else []))
+    await box.advance()
+    gate = store.hold_answer("pending")
+    if when == "woken":
+        FAULTS.clear()
+    else:
+        await box.entity(Post, "a").send("b", "1", "2")
+    settling = asyncio.ensure_future(box.advance(1 if when == "woken" else 0))
+    await gate.reached.wait()
+    *kept, lost = await stored(store)
+    store.real._database.execute("DELETE FROM parti_due WHERE name = ?", (lost.name,))
+    gate.open.set()
+    await settling
+    await until(lambda: box.worker.entity_counts.fenced)
+    FAULTS.clear()
+    await box.entity(Post, "b").read()
+    await box.advance(100)
+    assert await box.entity(Post, "b").read() == numbered(len(kept))
 
 
 async def test_a_tell_that_erases_its_entity_wakes_none_behind_it(box, store):

@@ -29,7 +29,13 @@ FROM lanes CROSS JOIN parti_due AS p ON p.rowid = place CROSS JOIN parti_due AS 
     SELECT rowid FROM parti_due WHERE kind = p.kind AND key = p.key
         AND name >= substr(p.name, 1, 18) ORDER BY name LIMIT 1)
 """
-_AT_TIME_0: Final = "SELECT kind, key, name FROM parti_due WHERE bucket = ? AND at_ms = 0"
+# The rows that no poll finds, although they are not parked tells.
+_TOO_EARLY: Final = """
+SELECT kind, key, name FROM parti_due WHERE bucket = :bucket AND at_ms = 0
+UNION ALL SELECT kind, key, name FROM parti_due WHERE bucket = :bucket AND at_ms = 1 AND name < '~~'
+UNION ALL SELECT kind, key, name FROM parti_due WHERE bucket = :bucket AND at_ms = 1
+    AND name > '~~~'
+"""
 _WAKE: Final = """
 UPDATE parti_due SET at_ms = 2 WHERE kind = ? AND key = ? AND name = ? AND at_ms < 2
 """
@@ -40,12 +46,12 @@ def blocked_lanes(
 ) -> list[Due]:
     """Return the first row of the next lanes that have parked tells.
 
-    Wake a first row that is parked itself, and the rows that 0.14 saved with the time 0.
+    Wake a first row that is parked itself, and any other row with a time below 2.
     """
     heads: list[Due] = []
     for bucket, name in after:
         values = {"bucket": bucket, "after": name, "limit": limit}
+        database.executemany(_WAKE, database.execute(_TOO_EARLY, values).fetchall())
         heads.extend(map(Due._make, database.execute(_BLOCKED, values)))
-        database.executemany(_WAKE, database.execute(_AT_TIME_0, (bucket,)).fetchall())
     database.executemany(_WAKE, [row[:3] for row in heads if row.at_ms < FIRST_MS])
     return heads

@@ -13,7 +13,7 @@ from parti.entities._model.wire import PLANS
 from parti.entities._runtime.code import RefusedError
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.erasure import stored_rows
-from parti.entities._runtime.due.lanes import CANCELLED, cancelled
+from parti.entities._runtime.due.lanes import CANCELLED, cancelled, rewrite
 from parti.entities._runtime.records import Effect
 from parti.entities.stores._lanes import lane_of
 from parti_common.formats.entity_calls import ALL_TELLS
@@ -33,7 +33,7 @@ async def cancel_batch(common: Common, effect: Effect, name: str) -> dict[str, o
             if more := len(effect.due) >= limits.CANCELLED_PER_COMMIT:
                 if last is not None and lane_of(last.name) == lane_of(row.name) != "":
                     at_ms = common.now_ms() + limits.CANCELLED_PAUSE_MS
-                    effect.due[last[:3]] = cancelled(last, at_ms)
+                    rewrite(effect, [cancelled(last, at_ms)])
                 break
             effect.due[row[:3]], last = None, row
             count += PLANS.unpack(row.call).method != CANCELLED
