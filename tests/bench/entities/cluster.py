@@ -8,7 +8,9 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, TypeVar
+from unittest.mock import patch
 
+from parti_cli.dev import entity_host
 from parti_cli.dev.cluster import DevCluster
 from tests.process.ports import claimed_base_port
 from tests.released.programs import RUNNABLE, TODAY, Programs, released
@@ -28,24 +30,31 @@ def cluster_on(
     programs: Programs = TODAY,
     hosted: Sequence[str] = (),
 ) -> Iterator[DevCluster]:
-    """Start a cluster; `hosted` is a command that replaces the Python application."""
-    has_module = application in ("journals", "ledgers", "rooms")
-    module = (application,) if has_module else ("workers", application)
-    python = programs.with_sdk(f"tests.bench.entities.{module[0]}", *module[1:], url)
+    """Start a cluster; `hosted` is a command that replaces the Python application.
+
+    `application` is an argument of `workers`, a module of this folder, or a module's full name.
+    """
+    if application in ("entities", "by-hand"):
+        python = programs.with_sdk("tests.bench.entities.workers", application, url)
+    else:
+        module = application if "." in application else f"tests.bench.entities.{application}"
+        python = programs.with_sdk(module, url)
+    host = entity_host.OWN_PROGRAM if programs is TODAY else (programs.python, "-I", "-m")
     with (
         tempfile.TemporaryDirectory(prefix="parti-bench-") as scratch,
         claimed_base_port() as base_port,
         DevCluster(Path(scratch), sidecar_command=programs.sidecar) as cluster,
     ):
-        cluster.up(
-            members,
-            partitions=PARTITIONS,
-            entity_store=url if hosted else "",
-            worker=hosted or python,
-            base_port=base_port,
-            sidecar_arguments=["--level-after-ms", "0"],
-            timeout_s=WAIT_S,
-        )
+        with patch.object(entity_host, "OWN_PROGRAM", host):
+            cluster.up(
+                members,
+                partitions=PARTITIONS,
+                entity_store=url if hosted else "",
+                worker=hosted or python,
+                base_port=base_port,
+                sidecar_arguments=["--level-after-ms", "0"],
+                timeout_s=WAIT_S,
+            )
         assert not cluster.workers_ended(timeout_s=WAIT_S)
         wait_settled(cluster, timeout_s=WAIT_S)
         yield cluster
