@@ -57,6 +57,12 @@ def without_allowed_differences(new, old, *, has_route):
     if not former.get("topologySpreadConstraints"):
         spread = pod.pop("topologySpreadConstraints")
         assert {each["whenUnsatisfiable"] for each in spread} == {"ScheduleAnyway"}
+    own = former.get("affinity", {})
+    if "podAntiAffinity" in pod.get("affinity", {}).keys() - own.keys():
+        added = pod["affinity"].pop("podAntiAffinity")
+        assert list(added) == ["preferredDuringSchedulingIgnoredDuringExecution"]
+        if not own:
+            assert not pod.pop("affinity")
     # 7. Further labels and annotations. With a route, labels are left out.
     for field in ("annotations",) if has_route else ("annotations", "labels"):
         assert old.get("metadata", {}).get(field, {}).items() <= new["metadata"][field].items()
