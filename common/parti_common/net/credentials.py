@@ -22,6 +22,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from parti_common.net.key_types import key_fault
+
 if TYPE_CHECKING:
     import grpc
 
@@ -251,7 +253,8 @@ def _handshake(
         )
         _complete_handshake(sides)
         presented = sides[1].getpeercert()
-        issuers = chain_of(sides[1]) - {_digest(sides[1].getpeercert(binary_form=True) or b"")}
+        own = sides[1].getpeercert(binary_form=True) or b""
+        issuers = chain_of(sides[1]) - {_digest(own)}
     except ssl.SSLError as error:
         use = "server and client use" if serves else "client use"
         text = f"{directory}: {TRUSTED} does not verify {CERTIFICATE} for {use}: {error}"
@@ -263,6 +266,8 @@ def _handshake(
         client.verify_mode = ssl.CERT_REQUIRED
         client.check_hostname = True
     assert presented is not None
+    if serves and (fault := key_fault(own)):
+        raise CredentialsError(f"{directory}: {fault}")
     return dict(presented), issuers
 
 

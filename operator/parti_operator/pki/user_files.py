@@ -12,10 +12,10 @@ from typing import Final
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from parti_common.net.key_types import key_fault
 from parti_operator.pki.certificates import is_signed_by, load_key, name_of
 
 FILES: Final = ("tls.crt", "tls.key", "ca.crt")
@@ -67,13 +67,13 @@ def _check_key(content: bytes, chain: Sequence[x509.Certificate]) -> None:
         raise _FaultError("tls.key has a password; provide an unencrypted key") from None
     except (ValueError, UnsupportedAlgorithm):
         raise _FaultError("tls.key holds no private key in PEM") from None
-    if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
-        raise _FaultError(f"tls.key is an {type(key).__name__}; gRPC needs ECDSA or RSA")
     matches = [each.public_key() == key.public_key() for each in chain]
     if not any(matches):
         raise _FaultError("tls.key is not the key of the certificate in tls.crt")
     if not matches[0]:
         raise _FaultError("tls.crt begins with a CA; put the certificate of tls.key first")
+    if fault := key_fault(chain[0].public_bytes(serialization.Encoding.DER)):
+        raise _FaultError(fault)
 
 
 def _check_purpose(certificate: x509.Certificate) -> None:

@@ -37,6 +37,7 @@ USABLE = {
     "CRLF": {name: content.replace(b"\n", b"\r\n") for name, content in GOOD.items()},
     "text before the blocks": {"tls.crt": "subject=Müller\n".encode("latin-1") + GOOD["tls.crt"]},
     "no extended usages": issued(usages=[]),
+    "P-384": issued(key=ec.generate_private_key(ec.SECP384R1())),
     "RSA": issued(key=rsa.generate_private_key(65_537, 2_048)),
 }
 FAULTS = {
@@ -48,6 +49,7 @@ FAULTS = {
     "no private key": {"tls.key": LEAF},
     "password": {"tls.key": LOCKED},
     "Ed25519": issued(key=ed25519.Ed25519PrivateKey.generate()),
+    "P-521": issued(key=ec.generate_private_key(ec.SECP521R1())),
     "not the key of the certificate": {"tls.key": OTHER["tls.key"]},
     "begins with a CA": {"tls.crt": INTERMEDIATE + LEAF},
     "no DNS name": issued(dnsNames=[], commonName="orders"),
