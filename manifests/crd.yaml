@@ -1907,15 +1907,16 @@ spec:
                 properties:
                   enabled:
                     type: boolean
-                    description: 'false: members speak without TLS. Not set: they encrypt, unless sidecar.image
-                      names an image, which may be too old for it. Either way a running cluster goes over
-                      step by step.'
+                    description: 'false: members speak without TLS, and any pod that reaches them controls
+                      the cluster. Nothing else admits plaintext. A running cluster goes over step by
+                      step.'
                   secretName:
                     type: string
                     maxLength: 253
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     description: 'Secret of yours with tls.crt, tls.key and ca.crt, which you renew. Not
-                      set: the operator makes one and renews it.'
+                      set: the operator makes one and renews it. A running cluster switches only to a
+                      Secret with the same CA and first DNS name.'
               monitoring:
                 type: object
                 default: {}

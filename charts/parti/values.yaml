@@ -64,7 +64,7 @@ rbac:
   aggregate: true
   # -- Let the operator create PodMonitors; null means yes if the chart creates a ClusterRole, the CRD or a PodMonitor, or if it already could.
   podMonitors: null
-  # -- Let the operator keep member certificates in Secrets. Otherwise each PartiCluster names a Secret by spec.tls.secretName, or is not encrypted.
+  # -- Let the operator keep member certificates in Secrets. Otherwise each PartiCluster needs a Secret in spec.tls.secretName that the operator may read, or spec.tls.enabled false.
   secrets: true
   # -- Grant delete on StatefulSets and Secrets, which OpenShift demands for adopting restored ones; null means only on OpenShift.
   deleteToAdopt: null

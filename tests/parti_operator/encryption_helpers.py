@@ -57,7 +57,24 @@ def user_secret(dns: str = "orders.example.com") -> Object:
     return secret("mine", files)
 
 
-TO_OTHERS = ["prefer", "accept", "prefer", "require"]
+def secrets_of_one_ca(*names: str) -> list[Object]:
+    """Return a Secret for each name. The one called `renamed` has another DNS name."""
+    now = datetime.fromtimestamp(wall_ms() / 1000, UTC)
+    ca = make_authority("user CA", now)
+    pairs = {
+        name: issue(ca, now, dns=["other.example" if name == "renamed" else "orders.example"])
+        for name in names
+    }
+    return [
+        secret(name, {"tls.crt": made.certificate, "tls.key": made.key, "ca.crt": ca.certificate})
+        for name, made in pairs.items()
+    ]
+
+
+def degraded(rig: TlsRig) -> tuple[str, str]:
+    """Return the reason and message of the condition Degraded."""
+    rows = (row for row in rig.status().get("conditions", ()) if row["type"] == "Degraded")
+    return next(((row["reason"], row["message"]) for row in rows), ("", ""))
 
 
 def mounted(rig: TlsRig) -> set[str]:

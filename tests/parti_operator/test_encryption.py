@@ -17,7 +17,6 @@ from parti_operator.kube.api import (
     SERVICE,
     STATEFUL_SET,
     Kind,
-    KubeError,
     Object,
 )
 from parti_operator.pki.authority import file_of
@@ -30,16 +29,15 @@ from parti_operator.pki.certificates import (
 )
 from tests.parti_operator.defaults import SIDECAR_IMAGE
 from tests.parti_operator.encryption_helpers import (
-    TO_OTHERS,
     ask_for_another_ca,
     begun,
+    degraded,
     mounted,
     secret,
     settled,
     uids,
     user_secret,
 )
-from tests.parti_operator.memory_kube import Call
 from tests.parti_operator.tls_harness import CA, TlsRig
 
 
@@ -335,78 +333,18 @@ def test_a_foreign_secret_keeps_its_name() -> None:
 
 
 @pytest.mark.slow
-def test_a_running_cluster_switches_to_a_users_secret() -> None:
-    """The two CAs do not trust each other, so members dial in plaintext during the roll."""
-    rig = TlsRig()
-
-    async def script() -> None:
-        await begun(rig)
-        rig.change(tls={"secretName": "mine"})
-        await asyncio.sleep(100)
-        assert rig.harness.modes == ["require"]  # the Secret does not exist yet
-        rig.kube.put(user_secret())
-        await rig.until(lambda: rig.harness.modes[1:] == TO_OTHERS, "over", 1_500)
-        await settled(rig)
-        assert mounted(rig) == {"mine"}
-        assert rig.harness.apart == []
-
-    rig.play(script)
-
-
-def without_rights(rig: TlsRig) -> None:
-    def refuse(call: Call) -> None:
-        if call.kind == SECRET:
-            raise KubeError(403, "Forbidden", "no rights")
-
-    rig.kube.rules.append(refuse)
-
-
-def test_without_access_to_secrets_members_encrypt_with_a_users_secret() -> None:
-    """The operator has no client certificate, so members keep accepting plaintext."""
-    rig = TlsRig()
-
-    async def script() -> None:
-        without_rights(rig)
-        await rig.operator()
-        rig.kube.put(user_secret())
-        rig.create(tls={"secretName": "mine"})
-        await rig.until(lambda: rig.is_settled(3), "made")
-        assert rig.harness.modes == ["prefer"]
-        assert rig.condition() == ("False", "OperatorWithoutCertificate")
-
-    rig.play(script)
-
-
-def test_without_access_to_secrets_a_cluster_runs_in_plaintext() -> None:
-    rig = TlsRig()
-
-    async def script() -> None:
-        without_rights(rig)
-        await rig.operator()
-        rig.create()
-        await rig.until(lambda: rig.is_settled(3), "made")
-        assert rig.harness.modes == [""]
-        assert rig.condition() == ("False", "NoRights")
-
-    rig.play(script)
-
-
-@pytest.mark.slow
-def test_a_pinned_image_needs_tls_enabled_explicitly() -> None:
+def test_a_pinned_image_is_and_stays_encrypted() -> None:
     rig = TlsRig()
 
     async def script() -> None:
         await rig.operator()
         rig.create(sidecar={"image": SIDECAR_IMAGE})
-        await rig.until(lambda: rig.is_settled(3), "made")
-        assert rig.condition() == ("False", "ImageNamed")
-        rig.change(tls={"enabled": True})
-        await settled(rig, 1_000)
-        assert rig.harness.modes == ["", "accept", "prefer", "require"]
-        assert rig.harness.apart == []
-        rig.change(tls={"enabled": False})
-        await rig.until(lambda: rig.harness.modes[-1] == "" and rig.is_settled(3), "back", 1_000)
-        assert rig.harness.apart == []
+        await settled(rig)
+        pods = uids(rig)
+        rig.change(sidecar={"image": "example/parti-sidecar:latest"})
+        await rig.until(lambda: not pods & uids(rig), "rolled")
+        await settled(rig)
+        assert (rig.harness.modes, rig.harness.apart) == (["require"], [])
 
     rig.play(script)
 
@@ -421,5 +359,54 @@ def test_a_pod_that_is_down_leaves_the_cluster_encrypted() -> None:
         await rig.until(lambda: rig.status()["ready"] == "2/3", "unready")
         await asyncio.sleep(10)
         assert rig.condition() == ("True", "Encrypted")
+
+    rig.play(script)
+
+
+@pytest.mark.slow
+def test_a_cluster_leaves_the_operators_ca_by_way_of_explicit_plaintext():
+    rig = TlsRig()
+
+    async def script():
+        await begun(rig)
+        rig.kube.put(user_secret())
+        rig.change(tls={"secretName": "mine"})
+        await rig.until(lambda: degraded(rig)[0] == "AnotherCA", "refused")
+        assert "spec.tls.enabled to false" in degraded(rig)[1]
+        rig.change(tls={"enabled": False})
+        await rig.until(lambda: rig.condition()[1] == "Disabled", "disabled", 600)
+        rig.change(tls={"enabled": True, "secretName": "mine"})
+        await settled(rig, 900)
+        assert (mounted(rig), rig.harness.apart) == ({"mine"}, [])
+
+    rig.play(script)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("after_s", [0.1, 0.3, 0.7, 1.3])
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ({"enabled": False}, {"enabled": True}),
+        ({}, {"enabled": False}),
+        ({}, {"secretName": "mine"}),
+    ],
+    ids=["on", "off", "another CA"],
+)
+def test_a_change_during_the_bootstrap_leaves_no_member_apart(before, after, after_s):
+    rig = TlsRig()
+
+    async def script():
+        await rig.operator()
+        rig.kube.put(user_secret())
+        rig.create(tls=before)
+        await asyncio.sleep(after_s)
+        rig.change(tls=after)
+        await asyncio.sleep(20)
+        await rig.until(lambda: rig.is_settled(3) or degraded(rig)[0] == "AnotherCA", "ready")
+        assert len(rig.raft().members) == 3
+        rig.harness.apart.clear()
+        await asyncio.sleep(1)
+        assert rig.harness.apart == []
 
     rig.play(script)

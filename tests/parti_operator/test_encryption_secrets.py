@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
 
 import pytest
 
@@ -12,7 +11,6 @@ from parti_operator.pki.authority import file_of
 from parti_operator.pki.certificates import authorities_of
 from tests.parti_operator.encryption_helpers import (
     ENCRYPTED,
-    TO_OTHERS,
     ask_for_another_ca,
     begun,
     delete,
@@ -43,29 +41,6 @@ def refuse_once(rig: TlsRig, name: str) -> list[Call]:
 
     rig.kube.rules.append(refuse)
     return refused
-
-
-@pytest.mark.slow_cases
-@pytest.mark.parametrize(
-    ("tls", "modes"),
-    [
-        (None, TO_OTHERS),
-        ({"secretName": "other"}, TO_OTHERS),
-        ({"secretName": None, "enabled": False}, ["prefer", "accept", ""]),
-    ],
-)
-def test_a_running_cluster_switches_away_from_a_users_secret(tls: Any, modes: list[str]) -> None:
-    rig = TlsRig()
-
-    async def script() -> None:
-        await begun_with_a_user_secret(rig)
-        rig.raft().level = 2
-        rig.kube.put({**user_secret(), "metadata": {"name": "other", "namespace": "shop"}})
-        rig.change(tls=tls)
-        await rig.until(lambda: rig.harness.modes[1:] == modes and rig.is_settled(3), "over", 900)
-        assert rig.harness.apart == []
-
-    rig.play(script)
 
 
 @pytest.mark.slow

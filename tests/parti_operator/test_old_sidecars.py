@@ -63,11 +63,11 @@ def test_an_old_cluster_keeps_its_pods_until_it_is_upgraded():
         await rig.until(lambda: rig.is_settled(3), "ready")
         await run.end()
         rig.sidecars.version = "0.13.0"
-        before = str([rig.kube.all(POD), rig.kube.all(STATEFUL_SET)])
+        before = str([*rig.kube.all(POD), *rig.kube.all(STATEFUL_SET)])
         rig.change(replicas=2)
         await rig.operator(image=NEW_IMAGE)
         await asyncio.sleep(100)
-        assert str([rig.kube.all(POD), rig.kube.all(STATEFUL_SET)]) == before
+        assert str([*rig.kube.all(POD), *rig.kube.all(STATEFUL_SET)]) == before
         assert degraded(rig.status())["reason"] == "UpgradeFirst"
         rig.sidecars.version = "0.14.0"
         await rig.until(lambda: rig.is_settled(2), "changed")

@@ -385,6 +385,6 @@ def test_a_release_that_changes_all_pods_rolls_a_pinned_image_once_in_its_slot()
         await rig.operator()
         await asyncio.sleep(200)
         assert (len(pods), rig.is_settled(3), rig.harness.partitions_lost) == (6, True, 0)
-        assert "former" not in str(rig.kube.all(POD))
+        assert "former" not in str(list(rig.kube.all(POD)))
 
     rig.play(script)

@@ -17,7 +17,7 @@ from parti_operator.admin_client import SidecarAction, SidecarError, Sidecars, S
 from parti_operator.kube.api import CONFIG_MAP, POD, SECRET, Object
 from parti_operator.observed import SidecarTls, TlsMode
 from parti_operator.pki.authority import Authority, digest_of, file_of
-from parti_operator.pki.certificates import authorities_of, is_signed_by
+from parti_operator.pki.certificates import authorities_of, is_signed_by, name_of
 from parti_operator.pki.cluster_secrets import CertificateSecrets
 from parti_operator.pki.identities import Identities
 from parti_operator.reconcile.observe import Encryption
@@ -107,14 +107,16 @@ class TlsHarness(MemoryHarness):
         mine, theirs = self.files.get(one.address), self.files.get(other.address)
         if mine is None or mine[2] == TlsMode.ACCEPT:
             return theirs is None or theirs[2] != TlsMode.REQUIRE
-        return theirs is not None and _signed(theirs[0], mine[1]) and _signed(mine[0], theirs[1])
+        if theirs is None or _name(theirs[0]) != _name(mine[0]):
+            return False
+        return _signed(theirs[0], mine[1]) and _signed(mine[0], theirs[1])
 
     def answers(self, address: str, identities: Identities) -> bool:
         """Return whether an operator with these identities can connect to the sidecar."""
         identity, theirs = identities.of(address), self.files.get(address)
         if identity is None:
             return theirs is None or theirs[2] != TlsMode.REQUIRE
-        if theirs is None:
+        if theirs is None or _name(theirs[0]) != identity.cluster:
             return False
         return _signed(theirs[0], identity.trusted) and _signed(identity.certificate, theirs[1])
 
@@ -179,6 +181,9 @@ def sources_of(pod: Object) -> list[str]:
 
 def _dials_plain(process: Process) -> bool:
     return process.tls is None or process.tls.mode == TlsMode.ACCEPT
+
+
+_name = lru_cache(maxsize=4096)(name_of)
 
 
 @lru_cache(maxsize=4096)

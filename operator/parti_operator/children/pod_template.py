@@ -30,7 +30,7 @@ from parti_operator.children.stop_hooks import (
     replace_servers_sleep,
     with_drain_source,
 )
-from parti_operator.children.tls_files import tls_volume, with_tls
+from parti_operator.children.tls_files import tls_volume, with_plaintext, with_tls
 from parti_operator.spec import ClusterSpec, TopologySpread
 
 _SPREAD_KEYS = ("topology.kubernetes.io/zone", "kubernetes.io/hostname")
@@ -58,6 +58,8 @@ def pod_template(
     if tls_secret:
         sidecar = with_tls(sidecar)
         own_volumes.append(tls_volume(cluster, tls_secret))
+    else:
+        sidecar = with_plaintext(sidecar)
     hosts = [] if cluster.entities is None else [host_container(cluster)]
     pod["initContainers"] = [sidecar, *pod.get("initContainers", []), *hosts]
     pod["volumes"] = [*pod.get("volumes", []), *own_volumes]

@@ -15,6 +15,7 @@ from parti_operator.children.common import child
 from parti_operator.spec import ClusterSpec
 
 _MODE_FILE = "mode"
+_PLAINTEXT_VARIABLE = "PARTI_PLAINTEXT"
 _SECRET_FILES = ("tls.crt", "tls.key", "ca.crt")
 
 
@@ -68,6 +69,13 @@ def with_tls(container: dict[str, Any]) -> dict[str, Any]:
         "env": [variable, *container["env"]],
         "volumeMounts": [*container["volumeMounts"], mount],
     }
+
+
+def with_plaintext(container: dict[str, Any]) -> dict[str, Any]:
+    """Return the sidecar's container with the setting that it needs to start without TLS."""
+    if any(each["name"] == _PLAINTEXT_VARIABLE for each in container["env"]):
+        return container
+    return {**container, "env": [{"name": _PLAINTEXT_VARIABLE, "value": "true"}, *container["env"]]}
 
 
 def _item(file: str) -> dict[str, str]:

@@ -17,11 +17,10 @@ from parti_operator.children.config_map import shared_settings
 from parti_operator.children.meshes import PROXY_CONTAINERS, mesh_of, missing_exclusions
 from parti_operator.children.pod_template import application_variables, url_variables
 from parti_operator.children.sidecar_container import plain_variables, sidecar_container
-from parti_operator.children.tls_files import tls_volume, with_tls
+from parti_operator.children.tls_files import tls_volume, with_plaintext, with_tls
 from parti_operator.spec import ClusterSpec
 from parti_operator.spec.gateway import sender_settings
 from parti_operator.spec.settings import derived_settings
-from parti_operator.spec.sidecar_resources import filled
 from parti_operator.spec.template_rules import clashes_with_sidecar, port_clashes
 
 _OF_WORKERS: Final = ("PARTI_WORKER_", "PARTI_UNHEALTHY_")
@@ -81,6 +80,8 @@ def sender_patch(pod: Mapping[str, Any], target: Target) -> list[Document]:
     if target.tls_secret:
         sidecar = with_tls(sidecar)
         volumes.append(tls_volume(cluster, target.tls_secret))
+    else:
+        sidecar = with_plaintext(sidecar)
     changes = {
         "/metadata/labels": {**labels, names.SENDER_LABEL: cluster.ref.name},
         "/metadata/annotations": _annotations(pod, cluster),
@@ -157,7 +158,6 @@ def _sidecar(target: Target) -> Document:
         "env": _variables(target),
         "startupProbe": {**member["startupProbe"], "httpGet": member["readinessProbe"]["httpGet"]},
         "volumeMounts": [{"name": names.DATA_VOLUME, "mountPath": names.DATA_MOUNT}],
-        "resources": filled(target.cluster.sidecar.resources),
     }
 
 

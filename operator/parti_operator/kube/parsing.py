@@ -93,8 +93,8 @@ def mounted_secret(
 ) -> str | None:
     """Return the name of the Secret with the members' certificate, as in `TlsSeen.mounted`.
 
-    The operator changes the Secret in the template only while members dial in plaintext. So while
-    TLS is `in_use`, the pods are authoritative even if a user has edited the StatefulSet.
+    While TLS is `in_use` and the pods agree, they are authoritative, even if a user has edited the
+    StatefulSet.
     """
     of_pods = {tls_secret_of_pod(pod) for pod in pods}
     agreed = len(of_pods) == 1 and "" not in of_pods

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -51,6 +51,7 @@ class _CachedSecrets:
 
     at_ms: int
     mounted: str  # the Secret that members mount; the spec may name another one by now
+    in_pods: frozenset[str]  # `mounted`, and any other Secret that a pod still mounts
     objects: dict[str, Object | None] = field(default_factory=dict)  # None: it does not exist
     forbidden: set[str] = field(default_factory=set)
     orphans: set[str] = field(default_factory=set)  # restored Secrets, adopted by the next write
@@ -70,8 +71,14 @@ class CertificateSecrets:
         # The last usable identity in a user's Secret, with the Secret's name.
         self._last_usable: dict[ClusterKey, tuple[str, Identity]] = {}
 
-    async def observe(self, resource: Object, mounted: str, *, live: bool) -> TlsSeen:
-        """Summarize the cluster's Secrets, from the cache if allowed. Raises KubeError."""
+    async def observe(
+        self, resource: Object, mounted: str, *, live: bool, others: Iterable[str] = ()
+    ) -> TlsSeen:
+        """Summarize the cluster's Secrets, from the cache if allowed. Raises KubeError.
+
+        During a switch, some pods mount `others` instead of `mounted`.
+        """
+        in_pods = frozenset(filter(None, (mounted, *others)))
         ref, given = read_ref(resource), read_tls(resource).secret
         key = ClusterKey(ref.namespace, ref.name)
         authorities = tuple(digest_of(pair.certificate) for pair in await self.authority.load())
@@ -81,11 +88,16 @@ class CertificateSecrets:
             again_ms = READ_GIVEN_AGAIN_MS if given or held.forbidden else READ_AGAIN_MS
             is_new = given_serves and self._wall_ms() - held.at_ms < again_ms
             same = (held.seen.authorities, _name(held.seen.given)) == (authorities, given)
-            if is_new and same and held.mounted == mounted and not held.seen.mounted_fault:
+            same &= (held.mounted, held.in_pods) == (mounted, in_pods)
+            if is_new and same and not held.seen.mounted_fault:
                 return held.seen
         known = held.findings if held is not None else {}
-        held = await self._read(ref, given, mounted)
-        held.findings = {name: known[name] for name in known.keys() & held.objects.keys()}
+        held = await self._read(ref, given, mounted, in_pods)
+        held.findings = {
+            name: found
+            for name, found in known.items()
+            if {*name.split("/")} <= held.objects.keys()
+        }
         held.seen = await self._seen(ref, held, given, authorities)
         self._held[key] = held
         return held.seen
@@ -101,6 +113,9 @@ class CertificateSecrets:
         if held is None or held.seen is None:
             return None
         seen = held.seen
+        given = seen.given
+        if given and given.name != mounted and not given.problem and seen.shares_trust is None:
+            mounted, seen = given.name, replace(seen, mounted_fault=None)  # see `_may_switch`
         secret = held.objects.get(mounted)
         if mounted != seen.member.name or mounted == _name(seen.given):
             if secret is None:
@@ -139,10 +154,12 @@ class CertificateSecrets:
         self._held.pop(key, None)
         self._last_usable.pop(key, None)
 
-    async def _read(self, ref: ClusterRef, given: str, mounted: str) -> _CachedSecrets:
-        held = _CachedSecrets(self._wall_ms(), mounted)
+    async def _read(
+        self, ref: ClusterRef, given: str, mounted: str, in_pods: frozenset[str]
+    ) -> _CachedSecrets:
+        held = _CachedSecrets(self._wall_ms(), mounted, in_pods)
         own = (names.tls_secret, names.former_tls_secret, names.admin_secret)
-        wanted = dict.fromkeys([*(name_for(ref.name) for name_for in own), given, mounted])
+        wanted = dict.fromkeys([*(name_for(ref.name) for name_for in own), given, *sorted(in_pods)])
         await asyncio.gather(*(self._get(ref, name, held) for name in wanted if name))
         for name, secret in held.objects.items():
             if name == given or secret is None or not _is_taken(ref, secret):
@@ -178,7 +195,35 @@ class CertificateSecrets:
             given=await self._secret_seen(ref, held, given, ours=False) if given else None,
             mounted_fault=mounted if mounted is not None and mounted.problem else None,
             displaced=held.mounted if is_displaced else "",
+            shares_trust=await self._shares_trust(ref, held, given or member),
+            mounted_files=frozenset(_digests(held.objects[name] or {}) for name in held.in_pods),
         )
+
+    async def _shares_trust(
+        self, ref: ClusterRef, held: _CachedSecrets, wanted: str
+    ) -> bool | None:
+        """Return whether members with `wanted` and with each other usable Secret can connect."""
+        others = [
+            name
+            for name in sorted(held.in_pods - {wanted})
+            if not (await self._secret_seen(ref, held, name)).problem
+        ]
+        for other in others:
+            for one, peer in ((wanted, other), (other, wanted)):
+                if not await self._is_accepted(held, one, by=peer):
+                    return False
+        return True if others else None
+
+    async def _is_accepted(self, held: _CachedSecrets, name: str, *, by: str) -> bool:
+        """Return whether a member with the Secret `by` accepts the certificate in `name`."""
+        secret, peer = held.objects[name], held.objects[by]
+        if secret is None or peer is None:
+            return False
+        files = {**_files_of(secret), "ca.crt": file_of(peer, "ca.crt")}
+        pair, now = f"{name}/{by}", now_utc(self._wall_ms() / 1000)
+        found = await findings_of(files, now, held.findings.get(pair), is_users=True)
+        held.findings[pair] = found
+        return not found.problem and _cluster_name(secret) == _cluster_name(peer)
 
     async def _secret_seen(
         self, ref: ClusterRef, held: _CachedSecrets, name: str, *, ours: bool = True
@@ -245,6 +290,19 @@ def _user_identity(secret: Object) -> Identity:
     """Return the identity in a user-supplied Secret, which members and the operator share."""
     certificate, key, trusted = without_marks(_files_of(secret)).values()
     return Identity(certificate, key, trusted, name_of(certificate))
+
+
+def _cluster_name(secret: Object) -> str:
+    """Return the DNS name that members with this Secret demand of their peers, or ""."""
+    try:
+        return _user_identity(secret).cluster
+    except ValueError:
+        return ""
+
+
+def _digests(secret: Object) -> tuple[str, str]:
+    files = without_marks(_files_of(secret))
+    return digest_of(files["tls.crt"]), digest_of(files["ca.crt"])
 
 
 def _files_of(secret: Object) -> dict[str, bytes]:

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from parti_operator import names
 from parti_operator.admin_client import Sidecars, SidecarsSeen
+from parti_operator.children import tls_secret_of_pod
 from parti_operator.kube import parsing as facts
 from parti_operator.kube.api import (
     CLAIM,
@@ -276,12 +277,14 @@ class Observer:
         own, orphans = _own_pods(objects), _orphans(key, objects)
         in_use = facts.accepts_tls(key.name, objects.children)
         mounted = facts.mounted_secret(objects.stateful_set, [*own, *orphans], in_use=in_use)
-        seen = await secrets.observe(objects.resource, mounted or "", live=objects.live or starting)
+        of_pods = frozenset(map(tls_secret_of_pod, (*own, *orphans)))
+        live = objects.live or starting
+        seen = await secrets.observe(objects.resource, mounted or "", live=live, others=of_pods)
         if seen.displaced:
             mounted = seen.member.name
         identity = secrets.identity(objects.resource, mounted) if mounted and in_use else None
         identities.update(key, _addresses(own).values(), identity)
-        return replace(seen, mounted=mounted, has_orphans=bool(orphans))
+        return replace(seen, mounted=mounted, has_orphans=bool(orphans), of_pods=of_pods)
 
     def _spec(self, resource: Object) -> ClusterSpec:
         cluster = parse(resource, self._sidecar_image)

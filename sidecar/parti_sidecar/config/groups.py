@@ -11,7 +11,7 @@ from parti_sidecar.config.settings import SETTINGS
 # A setting belongs to the first heading that has a pattern for its name.
 _PATTERNS: Final = {
     "Common settings": "data_dir name bootstrap cluster_* partitions join role zone capacity log_*",
-    "Addresses and TLS": "app_* peer_* advertise_* admin_address http_address tls_dir detours",
+    "Addresses and TLS": "app_* peer_* advertise_* admin_* http_address tls_dir plain* detours",
     "Leases and elections": "mode available_for_ms lease_* tick_* heartbeat_* election_* voters_*",
     "Moves and shutdown": "drain_* termination_* handover_* memory_* move_* load_by *removal*",
     "Workers": "worker_* readiness_path unhealthy_*",

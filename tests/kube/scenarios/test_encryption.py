@@ -19,6 +19,7 @@ import pytest
 import yaml
 
 from parti_operator import names
+from parti_operator.children import tls_secret_of_pod
 from parti_operator.pki.authority import as_data
 from parti_operator.pki.certificates import (
     CERTIFICATE_DAYS,
@@ -89,9 +90,13 @@ def _applied(harness: Harness) -> None:
 def test_members_are_encrypted_and_unauthenticated_clients_get_no_answer(harness: Harness) -> None:
     harness.wait_whole()
     harness.wait("encryption", lambda: encrypted(harness) == ("True", "Encrypted"))
+    assert_closed(harness)
+
+
+def assert_closed(harness: Harness) -> None:
     assert mode(harness) == "require"
     address = harness.pod(f"{NAME}-1")["status"]["podIP"]
-    ports = ("5100", "5101", "5102", "5104")
+    ports = ("5100", "5101", "5102")
     ask = ("python", "-c", PROBE_PORTS, address, *ports)
     output = harness.kubectl.exec(f"{NAME}-0", *ask, container=WORKER, deadline_s=90)
     expected = [f"{port} {way} is silent" for port in ports for way in ("plain", "tls")]
@@ -288,6 +293,27 @@ def test_a_ca_rotation_waits_for_a_node_that_is_cut_off(
             node.heal()
         wait_one_ca(harness)
     assert not is_signed_by(file_of(harness, "tls.crt"), first)
+
+
+@pytest.mark.slow_on_kube
+@pytest.mark.timeout(600)
+def test_a_pinned_image_stays_encrypted(harness: Harness) -> None:
+    """The image is the default one, so another log level makes the pods roll."""
+    harness.wait_whole()
+    harness.wait("encryption", lambda: encrypted(harness) == ("True", "Encrypted"))
+    before = {pod["metadata"]["uid"] for pod in harness.pods()}
+
+    def is_rolled() -> bool:
+        pods = harness.pods()
+        assert mode(harness) == "require"
+        assert all(map(tls_secret_of_pod, pods))
+        return len(pods) == len(before) and before.isdisjoint(x["metadata"]["uid"] for x in pods)
+
+    with harness.scenario("the sidecar's image is pinned", graceful=True):
+        harness.change(sidecar={"image": harness.images.sidecar, "logLevel": "warning"})
+        harness.wait("the roll", is_rolled, STEPS_DEADLINE_S)
+    harness.wait("the condition", lambda: encrypted(harness) == ("True", "Encrypted"))
+    assert_closed(harness)
 
 
 def have_read(harness: Harness, file: str, *, but: str = "") -> bool:

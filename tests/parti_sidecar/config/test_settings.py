@@ -200,7 +200,7 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
         "app_address (127.0.0.1:5100) and peer_address (127.0.0.1:5100) would use the same port",
     ),
     (
-        {"admin_address": "0.0.0.0:5103"},
+        {"admin_address": "0.0.0.0:5103", "plaintext": True},
         "admin_address (0.0.0.0:5103) and http_address (127.0.0.1:5103) would use the same port",
     ),
     (
@@ -208,7 +208,7 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
         "app_address (10.0.0.1:5100) must be a loopback address: it has no access check",
     ),
     (
-        {"peer_address": "[::]:5101"},
+        {"peer_address": "[::]:5101", "plaintext": True},
         (
             "advertise_address ([::]:5101) must not be a wildcard: other members cannot dial it; "
             "set it when peer_address is a wildcard"
@@ -217,6 +217,13 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
     (
         {"bootstrap": True, "join": ("a:1",)},
         "bootstrap and join exclude each other: set only one of them",
+    ),
+    (
+        {"admin_address": "10.0.0.1:5102"},
+        (
+            "admin_address (10.0.0.1:5102) would admit any host without a certificate: set "
+            "tls_dir, or set plaintext if only trusted hosts reach this machine"
+        ),
     ),
     ({"available_for_ms": 1}, "available_for_ms (1) needs mode available"),
     ({"mode": Mode.AVAILABLE}, "mode available needs available_for_ms above 0"),
@@ -268,7 +275,7 @@ CONTRADICTIONS: list[tuple[dict[str, object], str]] = [
         "gateway_finish_ms (5000) plus gateway_save_ms (5000) must be below handover_ms (10000)",
     ),
     (
-        GATEWAY | {"peer_address": "10.0.0.1:5101"},
+        GATEWAY | {"peer_address": "10.0.0.1:5101", "plaintext": True},
         (
             "gateway_link_address (127.0.0.1:5105) must have the host of peer_address "
             "(10.0.0.1:5101), or 0.0.0.0"
@@ -340,7 +347,9 @@ def test_only_the_removed_key_that_the_last_operator_writes_is_accepted(tmp_path
 def test_the_chosen_port_is_advertised() -> None:
     config = load(*DATA, "--peer-address", "[::1]:0")
     assert config.advertised("[::1]:4711") == "[::1]:4711"
-    named = load(*DATA, "--peer-address", "0.0.0.0:0", "--advertise-address", "pod-0.parti:0")
+    named = load(
+        *DATA, "--plaintext", "--peer-address", "0.0.0.0:0", "--advertise-address", "pod-0.parti:0"
+    )
     assert named.advertised("0.0.0.0:4711") == "pod-0.parti:4711"
     fixed = load(*DATA, "--advertise-address", "pod-0.parti:9")
     assert fixed.advertised("127.0.0.1:5101") == "pod-0.parti:9"

@@ -54,7 +54,9 @@ async def test_a_pod_may_listen_at_every_address(tmp_path: Path, every: str) -> 
                 for api, address in (("peer", pod.peer), ("admin", pod.admin), ("http", pod.http))
                 for each in (f"--{api}-address", address.replace("127.0.0.1", every))
             ]
-            pod.start(*join_flags(all_pods), *wide, "--advertise-address", pod.dns_name)
+            pod.start(
+                *join_flags(all_pods), *wide, "--plaintext", "--advertise-address", pod.dns_name
+            )
         await bootstrap(all_pods[0])
         for pod in all_pods:
             await pod.wait_state("ready")  # it has a session; the first lease comes a moment later

@@ -95,7 +95,8 @@ class Cluster:
 
     def _start_sidecar(self, host, *arguments):
         command = [*self.programs[host].sidecar, *arguments]
-        self._run(host, command, PARTI_GATEWAY_NO_STALE_STATE="true")  # releases ignore variables
+        # Releases ignore unknown variables, and certificates override `plaintext`.
+        self._run(host, command, PARTI_GATEWAY_NO_STALE_STATE="true", PARTI_PLAINTEXT="true")
         self._sidecars[host] = self._processes[-1], arguments
 
     def pid(self, host):

@@ -5,24 +5,26 @@ and dials in plaintext, `prefer` accepts both and dials with TLS, and `require` 
 Adjacent modes can communicate, so the next mode is written once every pod reports the current one.
 A new cluster starts at `require`. Pods read the mode from a ConfigMap at run time.
 
-Pods switch to another Secret, or to none, only while all of them dial in plaintext. A CA rotation
-does not need that (see `certificates`).
+Only `tls.enabled: false` lowers the mode, or lets pods do without a Secret. Pods switch to another
+Secret if members with either one can connect, or while all of them still dial in plaintext. Any
+other way to plaintext is refused: a new cluster is not created, and a running one keeps its pods.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from parti_operator import names
 from parti_operator.actions import WriteCertificate
-from parti_operator.children import written_mode
+from parti_operator.children import tls_secret_of, written_mode
 from parti_operator.observed import ChildKey, PodSeen, SecretSeen, TlsMode, TlsSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.rollout.certificates import plan_certificates, sees_all_pods
 
 _CHANGING: Final = "Changing"
 _ENCRYPTED: Final = "Encrypted"
+_NO_RIGHTS: Final = "NoRights"
 _NAMED_MAX: Final = 3  # pods to name in one message
 _STEPS: Final = tuple(TlsMode)
 
@@ -33,13 +35,15 @@ class Encryption:
 
     secret: str = ""  # the Secret that pods should mount; "" for none
     mode: str = ""  # the TLS mode to write; "" without a Secret
-    pods_stay: bool = False  # keep the pod template until all members dial in plaintext
+    pods_stay: bool = False  # keep the pod template, since the spec's Secret cannot be used yet
     certificates: tuple[WriteCertificate, ...] = ()
     reason: str = "NotOffered"  # the reason to report in the Encrypted condition
     message: str = ""
     complete: bool = False
     waits: bool = False  # members have yet to load the mode or certificates last written
     behind_spec: bool = False  # members have not yet reached the TLS state in the spec
+    refusal: tuple[str, str] | None = None  # the reason and remedy, if only a user can go on
+    blocks: bool = False  # the refusal keeps the cluster from being created
 
 
 NOTHING: Final = Encryption()
@@ -60,9 +64,22 @@ def plan_encryption(state: ClusterState) -> Encryption:
     tls = state.observed.tls
     if tls is None:
         return NOTHING
-    if (choice := _choose(state, tls)) is None:
-        reason, message = _why_not(state, tls)
-        return Encryption(reason=reason, message=message)
+    if (choice := _choose(state, tls)) is not None:
+        planned, refusal = _with_secret(state, tls, choice), _refusal(state, tls, choice)
+    elif state.spec.tls.enabled is False:
+        return Encryption(reason="Disabled", message="spec.tls.enabled is false")
+    else:
+        refusal = _why_not(tls)
+        planned = Encryption(reason=refusal[0], message=refusal[1])
+    if refusal is None:
+        return planned
+    blocks = not state.exists or (not planned.secret and state.observed.stateful_set is None)
+    if blocks:
+        planned = replace(planned, reason=refusal[0], message=refusal[1])
+    return replace(planned, refusal=refusal, blocks=blocks, pods_stay=True, behind_spec=False)
+
+
+def _with_secret(state: ClusterState, tls: TlsSeen, choice: _Choice) -> Encryption:
     reason, message = _condition(state, tls, choice)
     pods_stay, is_own = choice.secret != choice.wanted, choice.secret == tls.member.name
     changes_ca = is_own and len(tls.member.authorities) > 1
@@ -74,7 +91,7 @@ def plan_encryption(state: ClusterState) -> Encryption:
         reason=reason,
         message=message,
         complete=reason == _ENCRYPTED,
-        waits=reason == _CHANGING or changes_ca,
+        waits=reason == _CHANGING or changes_ca or (pods_stay and bool(tls.shares_trust)),
         behind_spec=pods_stay or (reason == _CHANGING and _is_behind_spec(state, choice.goal)),
     )
 
@@ -84,14 +101,17 @@ def _choose(state: ClusterState, tls: TlsSeen) -> _Choice | None:
     wanted = _wanted(state, tls, _presumed(state, tls) if tls.mounted is None else tls.mounted)
     mounted = wanted if tls.mounted is None else tls.mounted
     changes_secret = mounted not in ("", wanted) and state.exists
-    secret = mounted if changes_secret and not _dial_plain(state) else wanted
+    stays = changes_secret and not (_dial_plain(state) or _may_switch(state, tls, wanted))
+    secret = mounted if stays else wanted
     if not secret:
         return None
-    goal = TlsMode.ACCEPT if changes_secret else _goal(state, tls, secret)
-    # A new cluster can start in the goal mode, unless pods without certificates already exist.
-    begins = not state.exists and (bool(mounted) or state.observed.stateful_set is None)
+    to_accept = changes_secret and (not wanted or _written(state) == TlsMode.ACCEPT)
+    goal = TlsMode.ACCEPT if to_accept else _goal(state, tls, secret)
+    # A new cluster can start in the goal mode, unless pods without certificates may exist.
+    is_encrypted = bool(mounted) and not _admits_plaintext(state)
+    begins = not state.exists and (is_encrypted or state.observed.stateful_set is None)
     # A mode written before the members had certificates does not count.
-    written = _next_mode(state, goal) if mounted else TlsMode.ACCEPT
+    written = _next_mode(state, tls, goal) if mounted else TlsMode.ACCEPT
     return _Choice(secret, goal if begins else written, wanted, goal)
 
 
@@ -104,11 +124,15 @@ def _written(state: ClusterState) -> str:
     return written_mode(held) if held is not None else ""
 
 
-def _next_mode(state: ClusterState, goal: str) -> str:
+def _admits_plaintext(state: ClusterState) -> bool:
+    return _written(state) in (TlsMode.ACCEPT, TlsMode.PREFER)
+
+
+def _next_mode(state: ClusterState, tls: TlsSeen, goal: str) -> str:
     """Return the mode to write: one step towards `goal` if it is safe, else the current one."""
     written = _written(state)
     if written not in _STEPS:
-        return _mode_of_members(state)
+        return _mode_of_members(state, tls)
     up = written != goal and _STEPS.index(goal) > _STEPS.index(written)
     if written == goal or not _all_are_at(state, written, ready=not up):
         return written
@@ -134,12 +158,12 @@ def _senders_without_certificate(state: ClusterState) -> list[str]:
     )
 
 
-def _mode_of_members(state: ClusterState) -> str:
+def _mode_of_members(state: ClusterState, tls: TlsSeen) -> str:
     """Infer the mode after its ConfigMap was deleted: the lowest that a member reports."""
     reported = [each.tls.mode for each in state.observed.sidecars.values() if each.tls is not None]
     if reported:
         return min(reported, key=_STEPS.index)
-    return TlsMode.REQUIRE if _was_encrypted(state) else TlsMode.ACCEPT
+    return TlsMode.ACCEPT if "" in tls.of_pods else TlsMode.REQUIRE
 
 
 def _all_are_at(state: ClusterState, mode: str, *, ready: bool = False) -> bool:
@@ -210,15 +234,18 @@ def _members_agree(state: ClusterState) -> bool:
 
 
 def _goal(state: ClusterState, tls: TlsSeen, secret: str) -> str:
-    """Return the target TLS mode: `require`, or `prefer` if the user's Secret is unreadable.
+    """Return the target TLS mode: `require`, unless that would lock the operator out.
 
-    Without that Secret the operator has no client certificate, so it needs plaintext access.
+    Without the user's Secret it has no client certificate, so a cluster that still accepts
+    plaintext stops at `prefer`.
     """
-    given = tls.given
-    is_closed = given is not None and given.name == secret and not given.readable
-    # Keep requiring TLS if it was required: a loss of access to Secrets (403) may be temporary.
-    is_required = state.exists and _written(state) == TlsMode.REQUIRE
-    return TlsMode.PREFER if is_closed and not is_required else TlsMode.REQUIRE
+    is_open = state.exists and _admits_plaintext(state)
+    return TlsMode.PREFER if is_open and _is_forbidden(tls, secret) else TlsMode.REQUIRE
+
+
+def _is_forbidden(tls: TlsSeen, secret: str) -> bool:
+    """Return whether this is the user's Secret, and the operator may not read it."""
+    return tls.given is not None and tls.given.name == secret and not tls.given.readable
 
 
 # --- choice of the Secret
@@ -242,28 +269,65 @@ def _wanted(state: ClusterState, tls: TlsSeen, mounted: str) -> str:
     if asked.enabled is False:
         return ""
     if asked.secret:
-        given = tls.given
-        is_there = given is not None and not (given.readable and given.problem)
-        return asked.secret if is_there or not state.exists else mounted
-    if asked.enabled is None and state.spec.sidecar.names_image:
-        return ""
+        is_usable = tls.given is not None and not tls.given.problem
+        return asked.secret if is_usable or not state.exists else mounted
     return tls.member.name if tls.authorities else mounted
+
+
+def _may_switch(state: ClusterState, tls: TlsSeen, wanted: str) -> bool:
+    """Return whether members with the Secret `wanted` can connect to the running ones over TLS.
+
+    Members must have loaded the files that were compared. If the mounted Secret is gone, as when
+    Kustomize has replaced it, the operator dials with the new one, so that a reply is the proof.
+    """
+    if not wanted or tls.shares_trust is False:
+        return False
+    live = state.observed.children.get(ChildKey("StatefulSet", names.stateful_set(state.ref.name)))
+    if wanted in tls.of_pods or (live is not None and tls_secret_of(live) == wanted):
+        return True
+    loaded = [each.tls for each in state.observed.sidecars.values() if each.tls]
+    if tls.shares_trust:
+        return all((each.certificate, each.trusted) in tls.mounted_files for each in loaded)
+    return tls.given is not None and {each.trusted for each in loaded} == {tls.given.trusted}
 
 
 # --- messages
 
-_NO_RIGHTS: Final = (
+_GRANT_RIGHTS: Final = (
     "the operator may not manage Secrets in this namespace: grant it the permissions, or set"
-    " spec.tls.secretName to your own Secret"
+    " spec.tls.secretName to your own Secret and let it read that"
 )
-_IMAGE_NAMED: Final = "spec.sidecar.image is set: set spec.tls.enabled to true"
+_OR_PLAINTEXT: Final = "; to run without TLS, set spec.tls.enabled to false"
+
+
+def _refusal(state: ClusterState, tls: TlsSeen, choice: _Choice) -> tuple[str, str] | None:
+    """Return the reason and remedy if the spec's Secret could only be used with plaintext."""
+    if choice.secret != choice.wanted and choice.goal != TlsMode.ACCEPT and not tls.shares_trust:
+        return "AnotherCA", _another_ca(tls, choice)
+    is_unreachable = choice.goal == TlsMode.PREFER or not state.exists
+    if is_unreachable and _is_forbidden(tls, choice.secret) and choice.wanted:
+        return _why_not(tls)
+    return None
+
+
+def _another_ca(tls: TlsSeen, choice: _Choice) -> str:
+    steps = (
+        f"restore {choice.secret} if it is gone, and change the CA in it, waiting two minutes after"
+        " each step: add the new CA to ca.crt, replace tls.crt and tls.key, remove the old CA. Or "
+    )
+    return (
+        f"pods keep the Secret {choice.secret}, because it is not known to share its CA and first"
+        f" DNS name with {choice.wanted}. To switch, "
+        f"{'' if choice.secret == tls.member.name else steps}set spec.tls.enabled to false until"
+        " the condition Encrypted says Disabled, which admits plaintext meanwhile"
+    )
 
 
 def _condition(state: ClusterState, tls: TlsSeen, choice: _Choice) -> tuple[str, str]:
     """Return the reason and message of the Encrypted condition if pods mount a Secret."""
     is_own = choice.secret == tls.member.name
     if is_own and not tls.authorities:
-        return "NoRights", f"no certificate is renewed: {_NO_RIGHTS}"
+        return _NO_RIGHTS, f"no certificate is renewed: {_GRANT_RIGHTS}"
     if not is_own and tls.mounted_fault and choice.goal != TlsMode.PREFER:
         return _unusable(tls.mounted_fault, "that pods mount")
     if choice.mode == TlsMode.REQUIRE and state.exists and _all_require_tls(state):
@@ -275,13 +339,16 @@ def _condition(state: ClusterState, tls: TlsSeen, choice: _Choice) -> tuple[str,
     return reason, message
 
 
-def _why_not(state: ClusterState, tls: TlsSeen) -> tuple[str, str]:
-    """Return the reason and message of the Encrypted condition if pods mount no Secret."""
-    if state.spec.tls.enabled is False:
-        return "Disabled", "spec.tls.enabled is false"
-    if tls.given is not None:
-        return _unusable(tls.given)
-    return ("ImageNamed", _IMAGE_NAMED) if tls.authorities else ("NoRights", _NO_RIGHTS)
+def _why_not(tls: TlsSeen) -> tuple[str, str]:
+    """Return the reason and remedy if members cannot require TLS for lack of a Secret."""
+    if tls.given is None:
+        reason, text = _NO_RIGHTS, _GRANT_RIGHTS
+    elif tls.given.readable:
+        reason, text = _unusable(tls.given)
+    else:
+        reason = _NO_RIGHTS
+        text = f"the operator may not read the Secret {tls.given.name}: give it a Role for that"
+    return reason, text + _OR_PLAINTEXT
 
 
 def _unusable(seen: SecretSeen, which: str = "in spec.tls.secretName") -> tuple[str, str]:

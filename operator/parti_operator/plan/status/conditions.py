@@ -284,6 +284,7 @@ def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]
         *((worst.problem.reason, listed(failing)) for worst in failing[:1]),
         ("DrainStalled", found.scaling.stalled),
         ("RollStalled", found.rolling.stalled),
+        (None if found.encryption.blocks else found.encryption.refusal) or ("", ""),
         # These two come last, because `outcome.py` ignores Degraded if it has their reason.
         ("WorkerFrozen", frozen_workers(state)),
         ("WorkerLost", lost_workers(state)),

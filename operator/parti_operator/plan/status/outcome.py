@@ -60,7 +60,7 @@ def _failure(state: ClusterState, found: Findings, degraded: Condition) -> _Caus
     if degraded.status != "True" or state.spec.paused or state.observed.deleting:
         return None
     cause = degraded.reason, degraded.message
-    if found.refused is not None:
+    if found.refused or found.encryption.refusal:
         return cause if _degraded_ms(state) >= CONFLICT_MS else None
     if found.release.refusal and (refused := state.observed.refused_template) is not None:
         is_overdue = _degraded_ms(state) >= state.spec.timeouts.failure_ms

@@ -149,7 +149,7 @@ metadata:
     app.kubernetes.io/component: members
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: ca0d15ab0012ce3c
+    parti.dev/spec-hash: f17157b02a119d40
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -186,6 +186,8 @@ spec:
         - parti-sidecar
         restartPolicy: Always
         env:
+        - name: PARTI_PLAINTEXT
+          value: 'true'
         - name: PARTI_CONFIG
           value: /etc/parti/sidecar.yaml
         - name: PARTI_NAME

@@ -268,7 +268,7 @@ metadata:
     app.kubernetes.io/component: members
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: f90c0f6fd3295b67
+    parti.dev/spec-hash: d9409718456e2b4d
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -330,6 +330,8 @@ spec:
         - parti-sidecar
         restartPolicy: Always
         env:
+        - name: PARTI_PLAINTEXT
+          value: 'true'
         - name: PARTI_CONFIG
           value: /etc/parti/sidecar.yaml
         - name: PARTI_NAME

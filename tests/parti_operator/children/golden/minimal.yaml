@@ -179,7 +179,7 @@ metadata:
     app.kubernetes.io/component: members
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: 066afbbd0875158b
+    parti.dev/spec-hash: 40b46f665af4ef78
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -216,6 +216,8 @@ spec:
         - parti-sidecar
         restartPolicy: Always
         env:
+        - name: PARTI_PLAINTEXT
+          value: 'true'
         - name: PARTI_CONFIG
           value: /etc/parti/sidecar.yaml
         - name: PARTI_NAME
