@@ -27,6 +27,11 @@ type due struct {
 	name     dueName
 	nonce    string // random; together with at, it identifies a turn across its attempts
 	headers  map[string]string
+	before   *due // the last tell from the same sender to the same receiver
+}
+
+func (row *due) next() time.Time {
+	return slices.MaxFunc([]time.Time{row.at, row.retryAt}, time.Time.Compare)
 }
 
 // dueName identifies a reminder by its entity and name, or a tell by its number.
@@ -42,8 +47,15 @@ func (e entityID) receives(t tell) bool { return t.Kind == e.kind && t.Key == e.
 
 type agenda struct {
 	rows  map[dueName]*due
+	last  map[[2]entityID]*due // the newest tell by sender and receiver
 	added int
 }
+
+// has reports whether a row has been neither finished, replaced nor cancelled.
+func (a *agenda) has(row *due) bool { return row != nil && a.rows[row.name] == row }
+
+// mayRun reports whether a row still exists, and no earlier tell between its entities does.
+func (a *agenda) mayRun(row *due) bool { return a.has(row) && !a.has(row.before) }
 
 // apply saves the reminders and tells of a turn, or none if a schedule is invalid.
 func (a *agenda) apply(of entityID, done answer, trace map[string]string, now time.Time) (err error) {
@@ -70,27 +82,35 @@ func (a *agenda) apply(of entityID, done answer, trace map[string]string, now ti
 		row.order, row.nonce, a.rows[row.name] = a.added, rand.Text(), row
 		if row.Method == "" {
 			delete(a.rows, row.name)
+		} else if row.name.tell > 0 {
+			lane := [2]entityID{of, {row.Kind, row.Key}}
+			row.before = a.last[lane]
+			a.last = with(a.last, lane, row)
 		}
 	}
 	return nil
 }
 
-// dueAt returns the rows that are due, oldest first.
+// dueAt returns the rows that are due, oldest first, except the tells behind one that is not.
 func (a *agenda) dueAt(now time.Time) (rows []*due) {
 	for _, row := range a.rows {
-		if !row.at.After(now) && !row.retryAt.After(now) {
+		if !row.next().After(now) {
 			rows = append(rows, row)
 		}
 	}
 	slices.SortFunc(rows, func(x, y *due) int { return cmp.Or(x.at.Compare(y.at), x.order-y.order) })
-	return rows
+	ready := map[*due]bool{}
+	return slices.DeleteFunc(rows, func(row *due) bool {
+		ready[row] = a.mayRun(row) || ready[row.before]
+		return !ready[row]
+	})
 }
 
-// nextStop returns when the next reminder or tell that does not repeat is due, from now until end.
+// nextStop returns when the next one-time reminder, tell or retry is due, from now until end.
 func (a *agenda) nextStop(now, end time.Time) time.Time {
 	for _, row := range a.rows {
-		at := slices.MaxFunc([]time.Time{now, row.at, row.retryAt}, time.Time.Compare)
-		if row.cron == nil && row.every == 0 && at.Before(end) {
+		at := slices.MaxFunc([]time.Time{now, row.next()}, time.Time.Compare)
+		if (row.cron == nil && row.every == 0 || row.failures > 0) && a.mayRun(row) && at.Before(end) {
 			end = at
 		}
 	}
@@ -98,11 +118,12 @@ func (a *agenda) nextStop(now, end time.Time) time.Time {
 }
 
 // finish records a run of a row, unless its turn has replaced or cancelled the row.
-func (a *agenda) finish(row *due, now time.Time, failed bool) {
+func (a *agenda) finish(row *due, now time.Time, done answer) {
 	switch _, next := row.tick(now); {
-	case a.rows[row.name] != row:
-	case failed:
-		row.retryAt = now.Add(time.Second << min(row.failures, retryDoublings))
+	case !a.has(row):
+	case done.OK == nil:
+		chosen := time.Duration(done.RetryAfterMs) * time.Millisecond
+		row.retryAt = now.Add(cmp.Or(chosen, time.Second<<min(row.failures, retryDoublings)))
 		row.failures++
 	case next.IsZero():
 		delete(a.rows, row.name)

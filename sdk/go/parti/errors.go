@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Executed tells whether a failed request ran.
@@ -112,6 +113,25 @@ func (e *EntityError) Error() string { return fmt.Sprintf("%s %v", e.Code, e.Arg
 func (e *EntityError) Is(target error) bool {
 	other, ok := target.(*EntityError)
 	return ok && other.Code == e.Code || target == ErrHandlerFailed
+}
+
+// RetryAfter is the error by which a reminder or tell undoes its turn and chooses when to run again:
+// return parti.RetryAfter(time.Minute). It is neither logged nor counted as a failure, but the turn's
+// Attempt grows, and the sender's later tells to this entity wait. The pause is at least a
+// millisecond and at most a year. In a call, it is an error like any other.
+type RetryAfter time.Duration
+
+const retryAfterMax = 365 * 24 * time.Hour
+
+func (r RetryAfter) Error() string { return "retry after " + time.Duration(r).String() }
+
+// pauseMs returns the pause that a reminder or tell has chosen with its error, or 0.
+func (l *line) pauseMs(err error) int64 {
+	var chosen RetryAfter
+	if !l.Due || !errors.As(err, &chosen) {
+		return 0
+	}
+	return (min(max(time.Duration(chosen), 1), retryAfterMax) + time.Millisecond - 1).Milliseconds()
 }
 
 // ErrLockLost means that a lock's session has expired or may have, so another holder may begin.

@@ -96,7 +96,7 @@ func (in *invocation) inside(ctx context.Context, interceptors []Interceptor, ca
 		once.Do(func() { inner = cmp.Or(own, errors.New("an interceptor has returned without calling next")) })
 		err = cmp.Or(inner, own)
 	}
-	if err != nil && !isExpected(err) {
+	if err != nil && !isExpected(err) && in.line.pauseMs(err) == 0 {
 		in.report(err)
 	}
 	return err

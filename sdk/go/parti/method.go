@@ -16,7 +16,11 @@ import (
 	"time"
 )
 
-const callTimeout = 30 * time.Second
+const (
+	callTimeout = 30 * time.Second
+	// randomPrefix begins an id that was drawn for one call, which is remembered only for minutes.
+	randomPrefix = "~random-"
+)
 
 // Caller carries calls of entities: a [Client], a [Sandbox], or the context of a shared method.
 type Caller interface {
@@ -63,8 +67,8 @@ type call struct {
 // CallOption changes a call of an entity.
 type CallOption func(*call)
 
-// WithID sets the id of a call. A repeat under the same id gets the first answer and has no second
-// effect.
+// WithID sets the id of a call. For a day, a repeat under the same id gets the first answer and has
+// no second effect.
 func WithID(id string) CallOption { return func(c *call) { c.id = id } }
 
 // Method is a method of an entity with the argument A and the result R.
@@ -190,7 +194,7 @@ func newCall[A any](ctx context.Context, via Caller, t target, key string, arg A
 		}
 	}
 	if c.id == "" {
-		c.id, c.generated = rand.Text(), t.shared
+		c.id, c.generated = randomPrefix+rand.Text(), t.shared
 	}
 	return to, c, nil
 }

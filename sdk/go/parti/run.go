@@ -58,7 +58,7 @@ func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner
 		if refusal != nil {
 			return *refusal, nil
 		}
-		t := &Turn[S]{in, state, in.line.Key, in.now(), in.line.MissedTicks, kind, nil}
+		t := &Turn[S]{in, state, in.line.Key, in.now(), in.line.MissedTicks, max(1, in.line.Attempt), kind, nil}
 		result, err := run(t, arg)
 		// A turn that returns early because its context has ended has done only a part of its work.
 		if err = cmp.Or(err, in.ctx.Err()); err != nil {

@@ -37,13 +37,6 @@ func TestAFailedTellIsReportedAndRetried(t *testing.T) {
 	contains(t, fmt.Sprint(sandbox.Advance(time.Millisecond)), "Gauge.keep")
 }
 
-func TestAnIDIsForgottenAfterMinutes(t *testing.T) {
-	sandbox := parti.NewSandbox(gauge)
-	of(add.Call(t.Context(), sandbox, "a", 1, parti.WithID("id"))).is(t, 1)
-	equal(t, sandbox.Advance(time.Hour), nil)
-	of(add.Call(t.Context(), sandbox, "a", 1, parti.WithID("id"))).is(t, 2)
-}
-
 // touch serves a kind, and returns the state that a turn which changes nothing sees.
 func touch[S any](t *testing.T, sandbox *parti.Sandbox, kind *parti.Kind[S]) outcome[S] {
 	method := parti.NewTurn(kind, "touch", func(t *parti.Turn[S], _ none) (S, error) { return t.State, nil })

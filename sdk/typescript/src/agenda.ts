@@ -18,6 +18,9 @@ export interface Due extends TellLine {
   atMs: number;
   retryAtMs: number;
   failures: number;
+  /** For a tell: its sender and receiver, and the last tell between them before this one. */
+  lane?: string;
+  before?: Due;
   /** Returns how many runs were missed until `nowMs`, and the time of the next one. */
   tick?: (atMs: number, nowMs: number) => [missed: number, nextMs: number];
 }
@@ -27,6 +30,8 @@ export type Changes = Map<string, Due | undefined>;
 
 export class Agenda {
   readonly #rows = new Map<string, Due>();
+  /** The newest tell of each lane. */
+  readonly #last = new Map<string, Due>();
   #tells = 0;
 
   /** Returns the changes that a turn asks for. Throws if one of its schedules is invalid. */
@@ -52,7 +57,8 @@ export class Agenda {
     }
     for (const tell of answer.tells ?? []) {
       const name = String(this.#tells++);
-      changes.set(name, { ...tell, name, atMs: nowMs, headers: trace, ...fresh() });
+      const lane = JSON.stringify([kind, key, tell.kind, tell.key]);
+      changes.set(name, { ...tell, name, lane, atMs: nowMs, headers: trace, ...fresh() });
     }
     return changes;
   }
@@ -61,19 +67,31 @@ export class Agenda {
     for (const [name, row] of changes) {
       this.#rows.delete(name);
       if (row) this.#rows.set(name, row);
+      if (!row?.lane) continue;
+      row.before = this.#last.get(row.lane);
+      this.#last.set(row.lane, row);
     }
   }
 
-  /** Returns the rows that are due, oldest first. */
+  /** Returns the rows that are due, oldest first, except the tells behind one that is not. */
   due(nowMs: number): Due[] {
-    const rows = [...this.#rows.values()];
-    return rows.filter((row) => Math.max(row.atMs, row.retryAtMs) <= nowMs).sort(byTime);
+    const due = new Set<Due>();
+    for (const row of this.#rows.values()) {
+      const isHeld = row.before && this.has(row.before) && !due.has(row.before);
+      if (nextMs(row) <= nowMs && !isHeld) due.add(row);
+    }
+    return [...due].sort(byTime);
   }
 
-  /** Returns the earliest time at which a one-time reminder or a tell has its first attempt. */
+  /** Returns the earliest time of a one-time reminder, a tell or a retry. */
   nextOnceMs(): number {
-    const once = [...this.#rows.values()].filter((row) => !row.tick && !row.failures);
-    return once.reduce((earliest, row) => Math.min(earliest, row.atMs), Infinity);
+    const once = [...this.#rows.values()].filter((x) => (!x.tick || x.failures) && this.mayRun(x));
+    return once.reduce((earliest, row) => Math.min(earliest, nextMs(row)), Infinity);
+  }
+
+  /** Returns whether a row still exists, and no earlier tell of its lane does. */
+  mayRun(row: Due): boolean {
+    return this.has(row) && !(row.before && this.has(row.before));
   }
 
   /** Returns whether a row has been neither replaced nor cancelled. */
@@ -89,9 +107,14 @@ export class Agenda {
   }
 
   /** Delays a row that has failed. */
-  postpone(row: Due, nowMs: number): void {
-    row.retryAtMs = nowMs + (RETRY_MS << Math.min(row.failures++, RETRY_DOUBLINGS));
+  postpone(row: Due, nowMs: number, pauseMs?: number): void {
+    row.retryAtMs = nowMs + (pauseMs ?? RETRY_MS << Math.min(row.failures, RETRY_DOUBLINGS));
+    row.failures++;
   }
+}
+
+function nextMs(row: Due): number {
+  return Math.max(row.atMs, row.retryAtMs);
 }
 
 function byTime(a: Due, b: Due): number {

@@ -12,6 +12,8 @@ import { isTransient } from "./transport.js";
 import { argumentsToJson, checkedKey } from "./values.js";
 
 const CALL_TIMEOUT_MS = 30_000;
+/** @internal Begins an id that was drawn for one call, which is remembered only for minutes. */
+export const RANDOM_PREFIX = "~random-";
 /** The key under which the call of a stream has the function that makes that call for events. */
 const AS_EVENTS = Symbol.for("parti.events");
 
@@ -226,7 +228,7 @@ function prepare(
   };
   if (o.id === "") throw new TypeError("the id of a call cannot be empty: leave it out");
   if (outer?.interrupted) throw new Error(`${outer.title} has failed, and cannot call ${kind}`);
-  if (!outer?.running) return { ...call, id: o.id ?? randomUUID() };
+  if (!outer?.running) return { ...call, id: o.id ?? RANDOM_PREFIX + randomUUID() };
   if (!outer.isShared) {
     const remedy = "use c.tell(), or read it from a shared method";
     throw new Error(`the turn ${outer.title} cannot wait for ${kind}.${method}: ${remedy}`);

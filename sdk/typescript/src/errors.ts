@@ -1,5 +1,7 @@
 /** The errors of the SDK. */
 
+const RETRY_AFTER_MS_MAX = 365 * 86_400_000;
+
 /** Whether a failed request ran. Only after `"no"` is it safe to send a plain message again. */
 export type Executed = "no" | "yes" | "unknown";
 
@@ -35,6 +37,24 @@ export class EntityError extends Error {
   }
 }
 
+/**
+ * Throw it in a reminder or tell to undo the turn and retry it after `delayMs`. It is neither logged
+ * nor counted as a failure, but `attempt` grows, and the sender's later tells to this entity wait.
+ * The delay is at least a millisecond and at most a year. In a call, it is an error like any other.
+ */
+export class RetryAfter extends Error {
+  override name = "RetryAfter";
+  readonly delayMs: number;
+
+  constructor(delayMs: number) {
+    if (typeof delayMs !== "number" || Number.isNaN(delayMs)) {
+      throw new TypeError(`RetryAfter needs a number of milliseconds, not ${String(delayMs)}`);
+    }
+    super(`${delayMs} ms`);
+    this.delayMs = Math.ceil(Math.max(1, Math.min(delayMs, RETRY_AFTER_MS_MAX)));
+  }
+}
+
 /** A lock's session has expired or may have, so another holder may begin. */
 export class LockLost extends Error {
   override name = "LockLost";
@@ -54,4 +74,5 @@ function shareAcrossCopies(type: { prototype: Error }, name: string): void {
 
 shareAcrossCopies(PartiError, "PartiError");
 shareAcrossCopies(EntityError, "EntityError");
+shareAcrossCopies(RetryAfter, "RetryAfter");
 shareAcrossCopies(LockLost, "LockLost");

@@ -15,6 +15,8 @@ export interface Line {
   missed_ticks?: number;
   /** Set for a reminder or tell. */
   due?: boolean;
+  /** Set for a reminder or tell that has failed before. */
+  attempt?: number;
   /** The id that the caller gave, for the log. */
   call_id?: string;
   /** Identifies a turn, also one of a reminder or tell. */
@@ -71,6 +73,8 @@ export interface Answer {
   failed?: string;
   /** With `failed`: the method timed out, or one of its calls through parti failed. */
   indirect?: boolean;
+  /** With `failed`: the pause that a reminder or tell has chosen. */
+  retry_after_ms?: number;
   refused?: string;
   busy?: string;
 }

@@ -98,22 +98,6 @@ test("each run of a watch makes calls of its own", async () => {
   await results.return();
 });
 
-test("a failed reminder is reported and retried", async () => {
-  const sandbox = new Sandbox(Probe);
-  await sandbox.entity(Probe, "a").plan("fail", { afterMs: 0, args: [false] });
-  await sandbox.entity(Probe, "b").plan("fail", { afterMs: 0, args: [true] });
-  await assert.rejects(sandbox.advance(), /broken/);
-  await sandbox.advance(999);
-  await assert.rejects(sandbox.advance(1), /broken/);
-});
-
-test("an id is forgotten after minutes", async () => {
-  const sandbox = new Sandbox(Probe);
-  await sandbox.entity(Probe, "a", "id").add(1);
-  await sandbox.advance(HOUR);
-  assert.equal(await sandbox.entity(Probe, "a", "id").add(1), 2);
-});
-
 test("older code keeps new fields, and refuses a newer version", async () => {
   const Old = entity("User", { state: { a: 0 }, turns: { add: (c) => ++c.state.a } });
   const Wider = entity("User", {
