@@ -148,7 +148,7 @@ async def test_a_tell_that_is_not_ok_is_retried_with_its_attempt(
     times_s = itertools.accumulate(pauses_s, initial=0)
     assert seen == [(seen[0][0] + 1000 * x, y) for x, y in zip(times_s, (None, 2, 3), strict=True)]
     assert box.worker.entity_counts.due_failures == 3 * bool(logged)
-    assert (logged in caplog.text, "ERROR" in caplog.text) == (True, bool(logged))
+    assert (logged in caplog.text, "runs again" in caplog.text) == (True, bool(logged))
 
 
 async def test_a_call_ignores_a_chosen_pause(box, app):

@@ -176,7 +176,7 @@ def test_bugs_that_differ_only_deep_in_the_stack_are_each_logged(clock, layers, 
 
 
 @pytest.mark.parametrize("interceptors", [[], [nothing]])
-async def test_an_entity_error_of_a_tell_or_reminder_is_logged_as_an_error(
+async def test_an_entity_error_of_a_tell_or_reminder_is_counted_and_a_warning(
     caplog, errors, interceptors
 ):
     async with Sandbox(Order, interceptors=interceptors) as box:
@@ -184,5 +184,6 @@ async def test_an_entity_error_of_a_tell_or_reminder_is_logged_as_an_error(
         await box.advance()
         assert box.worker.entity_counts.due_failures == 20
         await box.advance(1)
-    assert [kind for kind, _ in errors] == [DeclinedError] * 2
+    warned = [x.exc_info[0] for x in caplog.records if x.levelno == logging.WARNING]
+    assert (errors, warned) == ([], [DeclinedError] * 2)
     assert "secret" not in caplog.text

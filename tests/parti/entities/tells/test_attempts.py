@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import math
 from datetime import timedelta
@@ -68,6 +69,15 @@ async def test_retry_after_chooses_the_pause_and_is_no_failure(box, caplog, paus
     FAULTS.clear()
     await box.run_for(1)
     assert ATTEMPTS[4:] == [("x", 5), ("y", 1)]
+    assert not [x for x in caplog.records if x.levelno >= logging.WARNING]
+
+
+async def test_retry_after_is_not_logged_inside_an_interceptor(caplog):
+    FAULTS["x"] = parti.RetryAfter(5)
+    async with Sandbox(Post, interceptors=[lambda _: contextlib.nullcontext()]) as box:
+        await box.entity(Post, "a").send("b", "x")
+        await box.run_for(5)
+    assert len(ATTEMPTS) == 2
     assert not [x for x in caplog.records if x.levelno >= logging.WARNING]
 
 
