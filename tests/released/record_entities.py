@@ -1,7 +1,7 @@
 """Has the last release write entities to SQLite and PostgreSQL, and archives both databases.
 
 `python -m tests.released.record_entities [NAME...]` creates `stored/NAME-VERSION.tar.xz` for each
-name in `WRITERS`.
+name in `WRITERS`. With `--today`, today's code writes a format that no release has yet.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from tests.released.applications import (
 )
 from tests.released.archives import STORED
 from tests.released.databases import record
-from tests.released.programs import LAST_VERSION, Programs, released, released_tree
+from tests.released.programs import TODAY, Programs, released, released_tree
 from tests.sdks.releases.desks import write_desks
 from tests.support.postgres import running_postgres
 
@@ -89,6 +89,7 @@ WRITERS: Final[dict[str, Writer]] = {
     "logs": module("chat"),
     "unions": module("unions", "old", "book"),
     "receipts": module("receipts"),
+    "tells": module("tells"),
     "generics": module("generics"),
     "versions": write_versions,
     "billing": write_billing,
@@ -98,9 +99,8 @@ WRITERS: Final[dict[str, Writer]] = {
 }
 
 if __name__ == "__main__":
+    writing = TODAY if "--today" in sys.argv else released()
     with running_postgres() as server:
-        for name in sys.argv[1:] or WRITERS:
-            archive = STORED / f"{name}-{LAST_VERSION}.tar.xz"
-            record(
-                partial(WRITERS[name], released()), archive, server, REGISTRIES * (name == "rows")
-            )
+        for name in [x for x in sys.argv[1:] if x != "--today"] or WRITERS:
+            archive = STORED / f"{name}-{writing.version.removesuffix('.dev0')}.tar.xz"
+            record(partial(WRITERS[name], writing), archive, server, REGISTRIES * (name == "rows"))

@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+import parti
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Log
 from tests.parti_host.conftest import app  # noqa: F401 - a fixture
@@ -14,6 +15,7 @@ from tests.released.archives import each_archive
 from tests.released.chat import ENTRIES, Chat
 from tests.released.journal import EXACT, Journal
 from tests.released.shop import KEYS, LINE, NOW, Ledger, Order
+from tests.released.tells import LETTERS, SENDERS, Box
 
 
 @pytest.mark.slow_cases
@@ -28,6 +30,21 @@ async def test_states_receipts_reminders_and_tells_of_a_release_are_kept(url):
         for key in KEYS:
             assert await box.entity(Order, key).read() == ({0: LINE}, ["once", "daily", "daily"])
         assert await box.entity(Ledger, "all").read() == [LINE] * len(KEYS)
+
+
+@pytest.mark.slow_cases
+@each_archive("tells")
+async def test_blocked_tells_keep_their_order_and_call_ids_hold(url):
+    async with Sandbox(Box, store=url, now=NOW + timedelta(hours=1)) as box:
+        for key in SENDERS:
+            assert await box.entity(Box, key, call_id="first").send(LETTERS - 1) == LETTERS - 1
+            with pytest.raises(parti.NotExecuted, match="other arguments"):
+                await box.entity(Box, key, call_id="first").send(1)
+            await box.entity(Box, key).send(1)
+        await box.run_for(0)
+        assert await box.entity(Box, "all").read() == {key: [0] for key in SENDERS}
+        await box.run_for(7_200)
+        assert await box.entity(Box, "all").read() == {x: [*range(LETTERS + 1)] for x in SENDERS}
 
 
 @pytest.mark.slow_cases
