@@ -6,6 +6,8 @@ from typing import Final
 
 from tests.mutants.mutant import Mutant
 
+_TELLS: Final = "tests/parti/entities/tells/test_order.py::test_"
+_IDS: Final = "tests/parti/entities/receipts/test_chosen_ids.py::test_"
 _TRAPS: Final = "tests/parti/entities/test_traps.py::test_"
 _CALLS: Final = "tests/parti/entities/test_calls.py::test_"
 _STORES: Final = "tests/parti/entities/test_stores.py::TestBuiltInStores::test_"
@@ -298,6 +300,42 @@ ENTITIES: Final = (
         "fences = [(*one.fence[:3], one.fence.token + 1) for one in passed]",
         "fences = [(*one.fence[:3], one.fence.token) for one in passed]",
         (_STORES + "a_repeated_commit_does_not_bring_back_a_tell_that_has_run[sqlite]",),
+    ),
+    Mutant(
+        "tell-overtakes",
+        "a tell runs although an earlier one of its sender waits",
+        "parti/entities/_runtime/due/agenda.py",
+        "Queue.is_first",
+        'return before is not None and before <= self.ran.get(tell.name[:LANE_CHARS], "")',
+        "return True",
+        (_TELLS + "only_the_senders_later_tells_wait_for_a_failing_one[sqlite]",),
+    ),
+    Mutant(
+        "parked-tell-forgotten",
+        "a tell that succeeds wakes none of those behind it",
+        "parti/entities/_runtime/due/runner.py",
+        "_QueueRun._run_first",
+        "following = await self.lanes.following(row)",
+        "following = None",
+        (_TELLS + "only_the_senders_later_tells_wait_for_a_failing_one[sqlite]",),
+    ),
+    Mutant(
+        "undone-tell-parked",
+        "parking or waking saves a tell again that a restore has undone",
+        "parti/entities/_runtime/committer.py",
+        "_merged",
+        "write.tells += effect.rewritten",
+        "pass",
+        (_TELLS + "a_tell_that_a_restore_has_undone_is_not_saved_again[parked]",),
+    ),
+    Mutant(
+        "old-lookup-trusted",
+        "a repeat runs again because it waited until the receipt had expired",
+        "parti/entities/_runtime/turns.py",
+        "Turns.locked",
+        "await repeats.chosen.refresh(request)",
+        "pass",
+        (_IDS + "a_repeat_that_waits_longer_than_its_receipt_lasts_does_not_run[queued]",),
     ),
     Mutant(
         "receipt-ignored",

@@ -15,7 +15,6 @@ from parti.testing._fake import resume_at
 from tests.parti.entities.databases import on_both
 from tests.parti.entities.tapped import execute
 from tests.parti.entities.tells.post import FAULTS, Post, numbered, stored
-from tests.support.waiting import until
 
 
 class Plain(MemoryStore):
@@ -139,7 +138,7 @@ async def test_a_tell_that_a_restore_has_undone_is_not_saved_again(box, store, w
     store.real._database.execute("DELETE FROM parti_due WHERE name = ?", (lost.name,))
     gate.open.set()
     await settling
-    await until(lambda: box.worker.entity_counts.fenced)
+    assert box.worker.entity_counts.fenced
     FAULTS.clear()
     await box.entity(Post, "b").read()
     await box.advance(100)
