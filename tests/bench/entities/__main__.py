@@ -22,11 +22,13 @@ from tests.bench.entities import (
     takeover,
     viewers,
 )
+from tests.bench.entities import tells as telling
 from tests.released.programs import RUNNABLE
 from tests.support.postgres import running_postgres, running_replicated
 
 PARTS = ("speed", "memory", "reminders", "logs", "primary", "faults", "host-cost", "host-faults")
 PARTS += ("tables", "table-cost", "viewers", "steady", "backlog", "takeover", "cpu")
+PARTS += ("tells", "host-ids", "tell-scaling")
 
 
 @click.command()
@@ -37,7 +39,7 @@ PARTS += ("tables", "table-cost", "viewers", "steady", "backlog", "takeover", "c
 @click.option(
     "--against",
     type=click.Choice(list(RUNNABLE)),
-    help="speed, steady, backlog, cpu: compare with this release.",
+    help="speed, steady, backlog, cpu, tells, host-ids: compare with this release.",
 )
 @click.option("--entries", default=1_000_000, help="logs: the length of the long log.")
 @click.option("--entities", default=1_000_000, help="tables: the number of entities.")
@@ -45,6 +47,8 @@ PARTS += ("tables", "table-cost", "viewers", "steady", "backlog", "takeover", "c
 @click.option("--tells", default=250_000, help="backlog: the size of the larger backlog.")
 @click.option("--per-entity", default=10, help="backlog: the number of tells for each entity.")
 @click.option("--ids", default=8_000, help="cpu: the number of ids that are replayed.")
+@click.option("--rounds", default=6, help="tells, host-ids, tell-scaling: the number of rounds.")
+@click.option("--count", default=4_000, help="tells, host-ids: the tells or calls of a round.")
 @click.option("--readers", default=10_000, help="viewers: the number of readers.")
 @click.option(
     "--seconds",
@@ -64,6 +68,8 @@ def main(
     tells,
     per_entity,
     ids,
+    rounds,
+    count,
     readers,
     seconds,
 ) -> None:
@@ -75,6 +81,9 @@ def main(
         "backlog": lambda postgres: backlog.small_and_large(postgres, tells, per_entity, against),
         "takeover": lambda postgres: takeover.after_a_crash(postgres, 3_000_000),
         "cpu": lambda postgres: cpu.compare(postgres, ids, against),
+        "tells": lambda postgres: telling.rates(postgres, against, rounds, count),
+        "host-ids": lambda postgres: telling.hosted_rates(postgres, against, rounds, count),
+        "tell-scaling": lambda postgres: telling.scaling(postgres, rounds, 10**6, 50_000, 10_000),
         "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
         "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
         "logs": lambda postgres: logs.short_and_long(postgres, entries),

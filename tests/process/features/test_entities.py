@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.bench.entities import faults, hosted, logs, memory, reminders, speed, takeover
+from tests.bench.entities import faults, hosted, logs, memory, reminders, speed, takeover, tells
 from tests.support.postgres import Postgres, running_postgres
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
@@ -40,6 +40,17 @@ async def test_speed_is_compared_on_both_databases(
 
 async def test_short_and_long_logs_are_compared_on_both_databases(postgres: Postgres) -> None:
     assert (await logs.short_and_long(postgres, 500, turns=5)).count("CPU ratio") == 2
+
+
+async def test_the_rates_of_tells_and_ids_are_measured(postgres: Postgres) -> None:
+    assert (await tells.rates(postgres, None, 1, 40)).count("a second") == 8
+
+
+@pytest.mark.long
+@pytest.mark.external
+async def test_the_scaling_of_tells_and_the_hosted_rates_are_measured(postgres: Postgres) -> None:
+    assert "20 blocked senders" in await tells.scaling(postgres, 1, 1_000, 20, 20)
+    assert (await tells.hosted_rates(postgres, None, 1, 64)).count("a second") == 2
 
 
 @pytest.mark.long

@@ -2,9 +2,11 @@
 package main
 
 import (
+	"context"
 	"log"
 	"os"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/parti-dev/parti/sdk/go/parti"
@@ -36,7 +38,7 @@ func main() {
 		t.State.Total += serial
 		return parti.None{}, nil
 	})
-	parti.NewTurn(counter, "add", func(t *parti.Turn[Counter], _ parti.None) (int, error) {
+	add := parti.NewTurn(counter, "add", func(t *parti.Turn[Counter], _ parti.None) (int, error) {
 		t.State.Count++
 		return t.State.Count, nil
 	})
@@ -51,11 +53,39 @@ func main() {
 	parti.NewShared(counter, "read", func(s *parti.Shared[Counter], _ parti.None) ([]int, error) {
 		return []int{s.State.Rung, s.State.Total}, nil
 	})
+	if len(os.Args) > 3 {
+		call(add, os.Args[2], os.Args[3])
+		return
+	}
 	// Without the argument, the manifest has no logs, so that a released host can serve it.
 	if len(os.Args) > 1 {
 		log.Fatal(parti.Serve(counter, tally, journalKind()))
 	}
 	log.Fatal(parti.Serve(counter, tally))
+}
+
+// call runs for the arguments `call CALLS CALLERS`: each caller makes that many calls.
+func call(add *parti.Method[parti.None, int], calls, callers string) {
+	client := must(parti.NewClient(""))
+	defer client.Close()
+	var running sync.WaitGroup
+	for key := range must(strconv.Atoi(callers)) {
+		running.Add(1)
+		go func() {
+			defer running.Done()
+			for range must(strconv.Atoi(calls)) {
+				must(add.Call(context.Background(), client, strconv.Itoa(key), parti.None{}))
+			}
+		}()
+	}
+	running.Wait()
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
 }
 
 // Journal is as the class Journal of ../journals.py.

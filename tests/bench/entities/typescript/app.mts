@@ -1,5 +1,5 @@
 // The kinds of ../hosted.py. A count of calls and a sum of their serial numbers reveal any repeat.
-import { entity, log, serve } from "parti";
+import { Client, entity, log, serve } from "parti";
 
 const Tally = entity("Tally", {
   state: { count: 0, total: 0 },
@@ -55,5 +55,16 @@ const Journal = entity("Journal", {
   shared: { journal: async (c) => ({ digest: c.state.digest, serials: await c.logs.serials.read(c.logs.serials.first) }) },
 });
 
+// With the arguments `call CALLS CALLERS`, each caller makes that many calls.
+async function call(calls: number, callers: number) {
+  const client = new Client();
+  const caller = async (_: unknown, key: number) => {
+    for (let count = 0; count < calls; count += 1) await client.entity(Counter, String(key)).add();
+  };
+  await Promise.all(Array.from({ length: callers }, caller));
+  process.exit(0);
+}
+
+if (process.argv[2] === "call") await call(Number(process.argv[3]), Number(process.argv[4]));
 // Without the argument, the manifest has no logs, so that a released host can serve it.
 await (process.argv[2] === "journal" ? serve(Counter, Tally, Journal) : serve(Counter, Tally));
