@@ -34,6 +34,7 @@ DEADLINE_S = 10.0
 FAST = SidecarConfig(
     data_dir=Path("unused"),
     partitions=8,
+    bootstrap_listen_ms=0,
     lease_ttl_ms=400,
     tick_ms=10,
     heartbeat_ms=20,

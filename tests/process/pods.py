@@ -46,9 +46,10 @@ class Pod:
         self.shown = ""  # the client certificate folder for admin calls, if any
 
     def start(self, *flags: str) -> None:
-        """Start the container."""
+        """Start the container. With `--bootstrap`, it listens first only if a flag says so."""
         assert self.process is None, f"{self.name} runs"
-        program = Program("parti_sidecar.main", self.arguments(*flags), import_path_environment())
+        environment = {**import_path_environment(), "PARTI_BOOTSTRAP_LISTEN_MS": "0"}
+        program = Program("parti_sidecar.main", self.arguments(*flags), environment)
         self.process = Fork(program, self.log)
 
     def arguments(self, *flags: str) -> list[str]:

@@ -38,8 +38,8 @@ _STANDARD_STREAM = "-"
 def backup() -> None:
     """Save the store, items, feed positions, partition count and policy to a file.
 
-    `parti-sidecar --bootstrap --restore FILE` and `parti dev up --restore FILE` start a new cluster
-    from it.
+    `parti-sidecar --restore FILE` with `parti bootstrap`, or `parti dev up --restore FILE`, starts
+    a new cluster from it.
     """
 
 

@@ -44,6 +44,8 @@ _WORKER_PORTS = range(30_000, 32_768)
 _UNBUFFERED = {"PYTHONUNBUFFERED": "1"}  # buffered output is logged late, or lost on a kill
 _TRACED = {"PYTHONFAULTHANDLER": "1"}  # otherwise a crash in native code logs nothing
 _MARK = "_PARTI_DEV_WORKER"
+# Only the first or only member founds a cluster, so no other member can be dialling it.
+_FOUNDS_AT_ONCE = {"PARTI_BOOTSTRAP_LISTEN_MS": "0"}
 _POLL_S = 0.02
 _TAIL_LINES = 8
 _TAIL_BYTES = 8192
@@ -111,7 +113,7 @@ def start_sidecar(
     return spawn(
         [*command, *flags, *state.arguments, *member.arguments],
         log=files.log(member.name, "sidecar"),
-        environment=import_path_environment() | gateway_environment(state),
+        environment=import_path_environment() | gateway_environment(state) | _FOUNDS_AT_ONCE,
         directory=folder,
     )
 

@@ -12,7 +12,7 @@ from parti_server.settings.kinds import CAPACITY, LABEL, BadValueError, Kind
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import MemberId
 from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, NEWEST_LEVEL
-from parti_shard.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, PARTITIONS_MAX, LeaseTimes
+from parti_shard.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, PARTITIONS_MAX
 from parti_shard.state_machine.commands import Intent
 from parti_shard.state_machine.policy import LOAD_MEASURES, STRATEGIES, LoadBy, Policy, Strategy
 from parti_shard.state_machine.table import Table
@@ -77,12 +77,11 @@ def partitions_from(given: int) -> int:
 
 
 def lease_ttl_from(given: int) -> int:
-    """Return the validated lease TTL for a new cluster; 0 selects the default."""
-    ttl_ms = given or LeaseTimes().ttl_ms
-    if not LEASE_TTL_MS_MIN <= ttl_ms <= LEASE_TTL_MS_MAX:
+    """Return the validated lease TTL for a new cluster; 0 leaves it to the member's setting."""
+    if given and not LEASE_TTL_MS_MIN <= given <= LEASE_TTL_MS_MAX:
         text = f"lease_ttl_ms is {given}, must be {LEASE_TTL_MS_MIN}..{LEASE_TTL_MS_MAX}"
         refuse(Reason.INVALID_ARGUMENT, text)
-    return ttl_ms
+    return given
 
 
 def policy_from(given: admin_pb2.Policy, current: Policy | None = None) -> Policy:

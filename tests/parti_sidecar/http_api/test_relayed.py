@@ -81,6 +81,7 @@ async def _put_through_relay(source: str, destination: str) -> int:
 async def _statuses(data: Path) -> dict[str, int]:
     """Start a sidecar, and return the status for each source and destination of the relay."""
     flags = ["--data-dir", str(data), "--bootstrap", "--http-address", f"0.0.0.0:{PORT}"]
+    flags += ["--bootstrap-listen-ms", "0"]
     sidecar = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "parti_sidecar.main", *flags, stdout=sys.stderr
     )

@@ -38,6 +38,13 @@ async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarnes
         yield found
 
 
+@pytest.mark.parametrize(("asked_ms", "ttl_ms"), [(0, 700), (900, 900)])
+async def test_a_bootstrap_call_without_a_lease_uses_the_setting(harness, asked_ms, ttl_ms) -> None:
+    run = await harness.start(1, lease_ttl_ms=700)
+    await run.driver.membership.bootstrap("c", 4, None, asked_ms)
+    assert run.member.table.lease_ttl_ms == ttl_ms
+
+
 async def test_bootstrap_is_idempotent(harness: DriverHarness) -> None:
     run = await harness.start(1)
     bootstrap = run.driver.membership.bootstrap

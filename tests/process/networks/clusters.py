@@ -96,7 +96,8 @@ class Cluster:
     def _start_sidecar(self, host, *arguments):
         command = [*self.programs[host].sidecar, *arguments]
         # Releases ignore unknown variables, and certificates override `plaintext`.
-        self._run(host, command, PARTI_GATEWAY_NO_STALE_STATE="true", PARTI_PLAINTEXT="true")
+        settings = {"PARTI_GATEWAY_NO_STALE_STATE": "true", "PARTI_PLAINTEXT": "true"}
+        self._run(host, command, **settings, PARTI_BOOTSTRAP_LISTEN_MS="0")
         self._sidecars[host] = self._processes[-1], arguments
 
     def pid(self, host):

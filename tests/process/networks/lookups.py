@@ -143,6 +143,7 @@ async def sdk(folder):
     ports = enumerate(("app", "peer", "admin", "http"), PORT)
     command = [sys.executable, "-m", "parti_sidecar.main", "--bootstrap", "--partitions=1"]
     command += ["--name=m1", f"--data-dir={folder}/m1", "--worker-url=http://127.0.0.1:7000/"]
+    command += ["--bootstrap-listen-ms=0"]
     command += [f"--{name}-address={IP}:{port}" for port, name in ports]
     subprocess.Popen(command)  # noqa: ASYNC220 - it ends with the namespace
 
