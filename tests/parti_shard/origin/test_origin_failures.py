@@ -7,11 +7,15 @@ import pytest
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import LogIndex, SessionId
 from parti_shard.limits import RouterLimits
+from parti_shard.member.router import Router
 from parti_shard.origin.dispatch import NEW_LINK_MS
 from tests.parti_shard.router_fakes import (
+    CLIENT,
     ME,
     OTHER,
     THIRD,
+    Bench,
+    FakeTable,
     failed,
     linked,
     ok,
@@ -356,3 +360,24 @@ def test_a_message_for_a_partition_that_waits_for_it_is_refused() -> None:
     bench.send(batch)
     assert bench.outcomes() == {1: "INVALID_ARGUMENT/NO"}
     assert bench.forwarded() == [(1, b"other")]
+
+
+def test_a_process_sends_nothing_before_its_first_lease() -> None:
+    table = FakeTable()
+    table.grant(0, OTHER)
+    bench = Bench(Router(ME, table, RouterLimits()), table)
+    bench.router.open_client(CLIENT)
+    bench.router.peer_up(OTHER, bench.now_ms)
+    bench.send(send(b"a"))
+    bench.router.set_lease(table.members[ME].session, 0, bench.now_ms)
+    bench.tick(2 * NEW_LINK_MS)
+    bench.changed(*table.end_session(OTHER))
+    bench.grant(0, THIRD)
+    bench.router.peer_up(THIRD, bench.now_ms)
+    assert (bench.forwarded(OTHER), bench.forwarded(THIRD), bench.outcomes()) == ([], [], {})
+    bench.lease(100)
+    assert bench.forwarded(THIRD) == [(1, b"a")]
+    bench.tick(100)
+    bench.lease(member_session=0)
+    bench.send(send(b"b", first=2))
+    assert bench.forwarded(THIRD) == [(2, b"b")], "a later lapse stops nothing"
