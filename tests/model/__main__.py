@@ -1,4 +1,4 @@
-"""`make model`: checks both models with spin, and then each of them without each guard."""
+"""`make model`: checks the models with spin, and then each of them without each guard."""
 
 from __future__ import annotations
 

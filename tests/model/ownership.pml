@@ -17,7 +17,7 @@
  *
  * The model leaves out late or repeated requests to open a session, closing a session, a release
  * without a successor, splits, snapshots, changes of the voters, mode available, the rounding of
- * clocks, and the copies of the lease that a worker and the gateway's process check.
+ * clocks, and the copies of the lease that a worker (`worker.pml`) and the gateway's process check.
  */
 
 /* The guards. `-DREMOVED=name` removes one. The columns give the property that then fails, the

@@ -12,6 +12,10 @@ _GUARDS: Final = "tests/parti_shard/test_guards.py::test_"
 _LEADERSHIP: Final = "tests/parti_shard/leader/test_leadership.py::test_"
 _LEAVING: Final = "tests/parti_shard/member/test_member_leaving.py::test_"
 _LEASE: Final = "tests/parti_shard/leases/test_lease.py::test_"
+_UNCONFIRMED: Final = "tests/parti_shard/owner/test_unconfirmed.py::test_"
+_LEASE_AWAITED: Final = _UNCONFIRMED + "the_release_waits_for_exactly_the_workers_lease"
+_ORIGIN: Final = "tests/parti_shard/origin/test_origin_failures.py::test_"
+_REPLACED: Final = "tests/parti_sidecar/app_api/test_replaced_workers.py::test_"
 _OWN_SESSION: Final = "tests/parti_shard/leases/test_own_session.py::test_"
 _OWNER: Final = "tests/parti_shard/owner/test_owner.py::test_"
 _TABLE: Final = "tests/parti_shard/state_machine/test_table.py::test_"
@@ -380,23 +384,75 @@ LEASES: Final = (
         "silent-worker-keeps-only-its-grace",
         "a frozen worker's partitions move while its copy of the lease is live",
         "parti_shard/owner/owner.py",
-        "Owner.detach",
-        "if departure.liveness is not Liveness.STOPPED:",
-        "if departure.liveness is Liveness.UNKNOWN:",
+        "Owner._lose_epoch",
+        "if liveness is not Liveness.STOPPED:",
+        "if liveness is Liveness.UNKNOWN:",
         (
             "tests/parti_shard/owner/test_owner_worker.py::test_only_a_worker_that_may_resume_keeps_its_partitions_until_its_lease_ends",
         ),
     ),
     Mutant(
-        "move-ends-the-wait-for-a-silent-worker",
-        "a drain moves a frozen worker's partitions while its copy of the lease is live",
+        "release-without-confirmation",
+        "a partition moves while a frozen worker's copy of the lease is live",
         "parti_shard/owner/owner.py",
-        "Owner._revoke",
-        "if holding.stage is Stage.LOST and now_ms < self._lost_lease_until_ms:",
+        "Owner._release",
+        "if self._unconfirmed.holds_back(holding, now_ms):",
         "if False:",
-        (
-            "tests/parti_shard/owner/test_owner_worker.py::test_a_move_after_the_drop_waits_for_the_lease_and_not_for_the_grace",
-        ),
+        (_LEASE_AWAITED,),
+    ),
+    Mutant(
+        "cut-off-without-the-lease",
+        "a handover that is cut off counts before the worker's lease has ended",
+        "parti_shard/owner/owner.py",
+        "Owner._end_handovers",
+        "self._await_lease(holding, worker)",
+        "pass",
+        (_LEASE_AWAITED,),
+    ),
+    Mutant(
+        "replaced-as-if-stopped",
+        "a second worker gets the partitions while the first still has a lease",
+        "parti_shard/owner/owner.py",
+        "Owner.attach",
+        "self._lose(old, now_ms, Liveness.UNKNOWN, died=False)",
+        "self._lose(old, now_ms, Liveness.STOPPED, died=False)",
+        (_LEASE_AWAITED,),
+    ),
+    Mutant(
+        "exit-stops-the-worker",
+        "an exiting sidecar takes the streams that it closes for stopped workers",
+        "parti_shard/owner/owner.py",
+        "Owner.detach",
+        "liveness = Liveness.UNKNOWN if self.is_exiting else departure.liveness",
+        "liveness = departure.liveness",
+        (_LEASE_AWAITED,),
+    ),
+    Mutant(
+        "dismissed-as-if-stopped",
+        "a worker counts as stopped because the sidecar has ended its stream",
+        "parti_sidecar/app_api/worker_stream.py",
+        "AttachedWorker._liveness",
+        "if self._is_done or self._wire.ended_by_peer():",
+        "if self._dismissed or self._wire.ended_by_peer():",
+        (_REPLACED + "a_frozen_worker_that_is_replaced_keeps_its_epoch",),
+    ),
+    Mutant(
+        "restart-ends-the-lease",
+        "a restarted sidecar ends a session whose lease a frozen worker still has",
+        "parti_shard/leases/own_session.py",
+        "OwnSession.next_frame",
+        "self._awaits_predecessor = is_leased and record.session != NO_SESSION",
+        "self._awaits_predecessor = False",
+        (_OWN_SESSION + "a_restart_ends_no_session_whose_lease_may_be_live",),
+    ),
+    Mutant(
+        "sends-by-the-stored-table",
+        "a restarted member routes by the table on its disk",
+        "parti_shard/origin/dispatch.py",
+        "Dispatch._route",
+        "if table.phase[partition] != OWNED or link is None or not self._had_lease:",
+        "if table.phase[partition] != OWNED or link is None:",
+        (_ORIGIN + "a_process_sends_nothing_before_its_first_lease",),
     ),
     Mutant(
         "quiet-beside-old-learners",

@@ -112,6 +112,29 @@ class Worker(Application):
         self._moduli: dict[Row, int] = {}
         self._epochs: dict[Row, Epoch] = {}
         self._lease_until_ms = 0
+        self.on_step: Callable[[], None] | None = None  # called before each event
+        self.on_stopped: Callable[[], None] | None = None  # called once, when its stream ends
+        self.exits_with_stream = False
+
+    def enter(self, action: Callable[[], object]) -> None:
+        if self.on_step is not None:
+            self.on_step()
+        super().enter(action)
+
+    def die(self, *, quietly: bool = False) -> None:
+        super().die(quietly=quietly)
+        self._report_stop()
+
+    def _report_stop(self) -> None:
+        on_stopped, self.on_stopped = self.on_stopped, None
+        if on_stopped is not None:
+            on_stopped()
+
+    def leased_epochs(self) -> list[Row]:
+        """Return the epochs under which this worker would begin a handler now, if it ran."""
+        if not self.alive or self._lapsed():
+            return []
+        return [row for row, epoch in self._epochs.items() if not epoch.cut]
 
     def _accept(self, server: Process, end: End) -> bool:
         key_order = self.sim.plan.key_order and self.rng.random() < KEY_ORDER
@@ -129,6 +152,9 @@ class Worker(Application):
             epoch.waiting.clear()
         self._epochs.clear()
         self._lease_until_ms = 0
+        self._report_stop()
+        if self.exits_with_stream:
+            self.die()
 
     def _read(self, data: bytes) -> None:
         frame = app_pb2.SidecarFrame.FromString(data)

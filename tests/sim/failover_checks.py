@@ -1,16 +1,16 @@
 """Checks for plans with short failover times, whose only faults are of workers and of the leader.
 
-A worker begins no handler under an epoch that has a successor. G1 excepts a worker that is given up
-during a move, so epochs whose move began before that are not checked. And only a member that was
-paused or stopped may lose its session, because the network and the disks are healthy.
+A worker begins no handler under an epoch that has a successor, and a frozen one would not if it
+resumed at the moment of the grant. And only a member that was paused or stopped may lose its
+session, because the network and the disks are healthy.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from parti_shard.ids import NO_MEMBER, MemberId, SessionId
-from parti_shard.state_machine.table import Phase, Table
+from parti_shard.ids import MemberId, SessionId
+from parti_shard.state_machine.table import Table
 
 if TYPE_CHECKING:
     from tests.sim.simulation import Simulation
@@ -21,17 +21,17 @@ class FailoverChecks:
 
     def __init__(self, sim: Simulation) -> None:
         self._sim = sim
-        self._moving: set[tuple[int, int]] = set()  # partition, epoch
         self._sessions: dict[SessionId, MemberId] = {}
         self.interrupted: set[MemberId] = set()  # members that were ever paused or stopped
 
     def first_applied(self, table: Table) -> None:
-        """Note the moves that have begun, and check the sessions that have ended."""
-        attached = {each.me for _, each in self._sim.members() if each.router.worker_attached}
-        for partition in range(table.partitions):
-            moves = table.phase[partition] == Phase.REVOKING or table.target[partition] != NO_MEMBER
-            if moves and table.owner[partition] in attached:
-                self._moving.add((partition, table.epoch[partition]))
+        """Check the workers' epochs, and the sessions that have ended."""
+        for worker in self._sim.workers:
+            for partition, epoch in worker.leased_epochs():
+                assert epoch == table.epoch[partition], (
+                    f"partition {partition}: {worker.name} can begin a handler under epoch {epoch},"
+                    f" beside {table.epoch[partition]}"
+                )
         for session in self._sessions.keys() - table.sessions.keys():
             member = self._sessions[session]
             may_expire = self._sim.healthy or member in self.interrupted
@@ -41,6 +41,6 @@ class FailoverChecks:
     def handler_begins(self, worker: str, partition: int, epoch: int) -> None:
         """Check that the partition has no next owner yet."""
         newest = self._sim.raft_checks.canon.table.epoch[partition]
-        assert epoch == newest or (partition, epoch) in self._moving, (
+        assert epoch == newest, (
             f"partition {partition}: {worker} begins a handler under epoch {epoch}, beside {newest}"
         )

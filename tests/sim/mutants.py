@@ -28,18 +28,29 @@ from parti_shard.leader.level_upgrade import LevelUpgrade
 from parti_shard.leader.tags import OwnTag
 from parti_shard.leases import lease
 from parti_shard.leases.lease import LeaseKeeper
+from parti_shard.leases.own_session import OwnSession
 from parti_shard.member.router import Router
 from parti_shard.origin import dispatch
 from parti_shard.origin.dispatch import Dispatch
 from parti_shard.origin.lanes import QUEUED, Lane, Outgoing
 from parti_shard.origin.parking import Parking
+from parti_shard.owner.departure import Liveness
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import HeldPartition, Stage
 from parti_shard.owner.owner import Owner
+from parti_shard.owner.unconfirmed import UnconfirmedEpochs
 from parti_shard.state_machine import table
 from parti_shard.state_machine.commands import Grant, Outcome
 from parti_shard.state_machine.table_state import Phase
-from tests.sim.plan import DROP_SEEDS, FAILOVER_SEEDS, LAPSE_SEEDS, Plan, make_plan
+from tests.sim.plan import (
+    DROP_SEEDS,
+    FAILOVER_SEEDS,
+    FREEZE_SEEDS,
+    FREEZES,
+    LAPSE_SEEDS,
+    Plan,
+    make_plan,
+)
 from tests.sim.run import run_plan
 from tests.sim.timeline import MS, S
 from tests.support.memory_storage import MemoryDisk
@@ -85,6 +96,8 @@ class Mutant:
             return make_plan(FAILOVER_SEEDS[seed])
         if self.disruptions == DROPS:
             return make_plan(DROP_SEEDS[seed])
+        if self.disruptions[0] in FREEZES:
+            return replace(make_plan(FREEZE_SEEDS[seed]), disruptions=self.disruptions)
         plan = replace(
             make_plan(seed),
             disruptions=self.disruptions,
@@ -242,6 +255,31 @@ def _as_if_exited(original: Any) -> Any:
     return lambda router, worker, now_ms, _departure: original(router, worker, now_ms)
 
 
+def _waits_unless(is_exempt: Callable[[HeldPartition, Liveness], bool]) -> Callable[..., Any]:
+    """An owner takes some of the epochs of a lost worker as if that worker had exited."""
+
+    def patch(original: Callable[..., None]) -> Callable[..., None]:
+        def lose_epoch(
+            self: Owner, worker: object, holding: HeldPartition, now_ms: int, liveness: Liveness
+        ) -> None:
+            assumed = Liveness.STOPPED if is_exempt(holding, liveness) else liveness
+            original(self, worker, holding, now_ms, assumed)
+
+        return lose_epoch
+
+    return patch
+
+
+def _only_after_a_loss(original: Callable[..., None]) -> Callable[..., None]:
+    """An owner does not wait for the lease of a worker that it cuts off."""
+
+    def await_lease(self: Owner, holding: HeldPartition, worker: object) -> None:
+        if worker is not self.current:
+            original(self, holding, worker)
+
+    return await_lease
+
+
 def _trusts_every_worker(original: Callable[..., None]) -> Callable[..., None]:
     """An owner assumes that its worker holds its messages, until the worker refuses one."""
 
@@ -360,7 +398,21 @@ MUTANTS: Final[dict[str, Mutant]] = {
         ((Router, "detach_worker", _as_if_exited),), FAILOVERS, seen_by=0
     ),
     "a move does not wait for a silent worker": Mutant(
-        ((Owner, "_await_lease", lambda _: Owner._release),), DROPS, seen_by=0
+        ((UnconfirmedEpochs, "holds_back", lambda _: lambda *_: False),), DROPS, seen_by=0
+    ),
+    "a drop in a move does not wait": Mutant(
+        ((Owner, "_lose_epoch", _waits_unless(lambda held, _: held.stage is Stage.REVOKING)),),
+        ("freeze in move",),
+    ),
+    "a cut-off does not wait": Mutant(
+        ((Owner, "_await_lease", _only_after_a_loss),), ("freeze in handover",)
+    ),
+    "a replacement does not wait": Mutant(
+        ((Owner, "_lose_epoch", _waits_unless(lambda _, known: known is Liveness.UNKNOWN)),),
+        ("freeze in replacement",),
+    ),
+    "a restarted sidecar does not wait": Mutant(
+        ((OwnSession, "running", lambda _: lambda *_: -FOR_EVER_MS),), ("freeze in restart",)
     ),
     "a leader counts its own pause": Mutant(
         ((LeaseKeeper, "discount_pause", lambda _: lambda _keeper, _now_ms: 0),),

@@ -59,7 +59,18 @@ OPERATIONS: Final = (
 )
 # Faults that a majority can serve through. Only seeds from OUTAGE_SEEDS_FROM on draw them.
 OUTAGES: Final = ("slow syncs", "flap", "pause leader", "isolate member")
-DISTURBING: Final = (*FAULTS, *OUTAGES, "lapse", "stall leader", "full restart", "full stop")
+FREEZES: Final = tuple(
+    f"freeze in {operation}" for operation in ("move", "handover", "replacement", "restart")
+)
+DISTURBING: Final = (
+    *FAULTS,
+    *OUTAGES,
+    *FREEZES,
+    "lapse",
+    "stall leader",
+    "full restart",
+    "full stop",
+)
 AVAILABLE_SHARE: Final = 0.1  # of the seeds run in mode available, which gives up G1 for a time
 UPGRADED_SHARE: Final = 0.25  # of the seeds mix old and new programs
 QUIET_SHARE: Final = 0.08  # of the seeds: operations only, and then nothing may fail
@@ -76,6 +87,8 @@ LAPSE_SEEDS: Final = range(400_000_000, 500_000_000)
 FAILOVER_SEEDS: Final = range(500_000_000, 600_000_000)
 # These also move the partitions of dropped workers, and so does every 32nd hundred of later seeds.
 DROP_SEEDS: Final = range(600_000_000, 700_000_000)
+# In these, a worker freezes at any step of a change, as in every sixteenth hundred of later seeds.
+FREEZE_SEEDS: Final = range(700_000_000, 800_000_000)
 # Most runs are short, because many short runs find more than a few long ones.
 DISRUPTION_FOR_US: Final = (1 * S, 2 * S, 2 * S, 3 * S, 3 * S, 5 * S, 8 * S, 15 * S)
 PACES_US: Final = ((50 * MS, 500 * MS), (200 * MS, 2 * S), (1 * S, 4 * S))  # between disruptions
@@ -131,6 +144,8 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 def make_plan(seed: int) -> Plan:
+    if seed in FREEZE_SEEDS or (seed >= FREEZE_SEEDS.stop and seed // 100 % 16 == 13):
+        return _freeze_plan(seed)
     if seed in DROP_SEEDS or (seed >= DROP_SEEDS.stop and seed // 100 % 32 == 23):
         return _drop_plan(seed)
     if seed in FAILOVER_SEEDS or (seed >= FAILOVER_SEEDS.stop and seed // 100 % 16 == 7):
@@ -241,6 +256,20 @@ def _drop_plan(seed: int) -> Plan:
         policy=replace(plan.policy, move_patience_ms=rng.choice((0, 150, 5_000))),
         disruptions=("move after drop", "drain after drop", "stop after drop", "worker crash"),
         disruption_every_us=(300 * MS, 1 * S),
+        disruption_for_us=5 * S,
+    )
+
+
+def _freeze_plan(seed: int) -> Plan:
+    """Return a plan in which workers freeze, and a move's deadline may be below a lease."""
+    rng, plan = Random(f"freezes {seed}"), _failover_plan(seed)
+    patience_ms, deadline_ms = rng.choice((0, 150)), rng.choice((1_000, 15_000))
+    return replace(
+        plan,
+        policy=replace(plan.policy, move_patience_ms=patience_ms, move_deadline_ms=deadline_ms),
+        router=replace(plan.router, handover_ms=rng.choice((150, 400))),
+        disruptions=tuple(rng.sample(FREEZES, rng.choice((1, 2, 4)))),
+        disruption_every_us=(200 * MS, 1 * S),
         disruption_for_us=5 * S,
     )
 

@@ -85,6 +85,7 @@ class Simulation:
         if plan.checks_failover:
             self.table_watchers.append(self.failover_checks.first_applied)
         self.machines: list[Machine] = []
+        self.workers: list[Worker] = []  # also those that were replaced
         self.loops: list[ActorLoop] = []
         self._workers = 0
         self._polls = 0
@@ -158,6 +159,7 @@ class Simulation:
             behaviour = WorkerBehaviour(slow=0.06, refuses_lapsed=refuses)
         kind = WarmWorker if self.plan.warm else Worker
         machine.worker = kind(machine, self.fork_rng(name), name, behaviour or WorkerBehaviour())
+        self.workers.append(machine.worker)
 
     def new_client(self, machine: Machine) -> None:
         self._workers += 1

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from parti_shard.leases.lease import STEPS_PER_TTL_MIN
-from tests.sim.plan import DROP_SEEDS, FAILOVER_SEEDS, make_plan, usual_plan
+from tests.sim.plan import DROP_SEEDS, FAILOVER_SEEDS, FREEZE_SEEDS, FREEZES, make_plan, usual_plan
 from tests.sim.reports import report
 from tests.sim.run import run_seed, simulated
 from tests.sim.timeline import MS, S
@@ -35,6 +35,16 @@ def test_no_handler_overlaps_and_no_healthy_member_expires() -> None:
 def test_no_handler_overlaps_if_a_move_follows_the_drop_of_its_worker() -> None:
     missing = {f"after a drop: {operation}" for operation in ("move", "drain", "stop")}
     for seed in DROP_SEEDS[:4]:
+        result = run_seed(seed)
+        assert not result.error, report(result)
+        missing = {case for case in missing if not result.counts[case]}
+    assert not missing
+
+
+@pytest.mark.slow
+def test_no_handler_overlaps_if_its_worker_freezes_at_any_step() -> None:
+    missing = {f"fault: {name}" for name in FREEZES}
+    for seed in FREEZE_SEEDS[:6]:
         result = run_seed(seed)
         assert not result.error, report(result)
         missing = {case for case in missing if not result.counts[case]}

@@ -45,4 +45,6 @@ def joined_newest_first(_parking, lane) -> None:
 @pytest.mark.slow
 def test_the_simulator_detects_keys_that_are_joined_in_the_wrong_order(monkeypatch) -> None:
     monkeypatch.setattr(Parking, "join_keys", joined_newest_first)
+    # The router's own invariants would usually notice it before the check of the order does.
+    monkeypatch.setattr("tests.sim.simulation.check_member", lambda _member, _now_ms: None)
     assert any("is delivered after" in run_seed(seed).error for seed in SEEDS)

@@ -44,6 +44,7 @@ func newAttachment(life context.Context, s *server) *attachment {
 func (a *attachment) serve(stop context.Context) error {
 	defer a.lease.set(0)
 	defer a.cancel()
+	defer a.lease.drop() // first, because the sidecar takes the connection's end as proof of a stop
 	first, err := a.open(stop)
 	if err != nil {
 		return err

@@ -65,6 +65,13 @@ func (l *lease) set(until int64) {
 	l.watch()
 }
 
+// drop lets nothing further begin. It leaves running work to the cancellation that follows.
+func (l *lease) drop() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.until = 0
+}
+
 // wait waits until the lease holds, and returns a context that ends when it expires. It returns
 // nil if ctx ends first.
 func (l *lease) wait(ctx context.Context) context.Context {

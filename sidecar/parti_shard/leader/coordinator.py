@@ -358,9 +358,13 @@ class Coordinator:
     # -- sessions
 
     def _stop_overdue(self, now_ms: int) -> None:
-        """Stop renewing sessions that missed a move's deadline, so that their partitions move."""
+        """Stop renewing sessions that missed a move's deadline, so that their partitions move.
+
+        An owner that cuts its worker off in time may still have to wait for that worker's lease.
+        """
+        allowed_ms = self._table.policy.move_deadline_ms + self._table.lease_ttl_ms
         for partition, since_ms in self._revoking.items():
-            if now_ms - since_ms < self._table.policy.move_deadline_ms:
+            if now_ms - since_ms < allowed_ms:
                 return
             session = self._table.session[partition]
             if partition in self._released or self._keeper.is_stopped(session):

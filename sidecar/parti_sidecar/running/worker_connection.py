@@ -1,4 +1,4 @@
-"""Tells whether a worker that was dropped for its silence is still frozen.
+"""Tells whether a worker that the sidecar has dropped is still frozen.
 
 The sidecar cannot see the application's processes, but the kernel closes a process's sockets when
 it exits, and a worker that wakes up closes its connection too. So the worker is frozen for as long
@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -25,16 +26,19 @@ class WorkerConnection:
         self._closed = closed
         self._loop = closed.get_loop()
         self._is_reading = False
+        self._on_end: Callable[[], None] = lambda: None
 
     @property
     def is_open(self) -> bool:
         return self._socket.fileno() >= 0
 
-    def watch(self) -> None:
-        """Stay open until the worker closes its end."""
+    def watch(self, on_end: Callable[[], None] = lambda: None) -> None:
+        """Stay open until the worker closes its end, and then call `on_end`."""
+        self._on_end = on_end
         self._closed.add_done_callback(self._take_over)
 
     def close(self) -> None:
+        self._on_end = lambda: None  # it refers to the worker's stream, which refers to this object
         self._closed.remove_done_callback(self._take_over)
         if self._is_reading:
             self._is_reading = False
@@ -59,7 +63,9 @@ class WorkerConnection:
         except OSError:
             has_ended = True
         if has_ended:
+            on_end = self._on_end
             self.close()
+            on_end()
 
 
 def duplicate_connection(

@@ -20,6 +20,7 @@ from parti_sidecar.running.worker_connection import WorkerConnection
 
 LISTED_MAX: Final = 256  # partitions in the status, and in each field of a log line
 CAUSE_CHARS_MAX: Final = 250
+WATCHED_MAX: Final = 4  # dropped workers whose connections stay open; older ones' leases must end
 
 _log = logging.getLogger(__name__)
 
@@ -32,6 +33,7 @@ class WorkerHistory:
         self._report = admin_pb2.WorkerHistory()
         self._current: WorkerId | None = None
         self._silent: WorkerConnection | None = None
+        self._watched: list[WorkerConnection] = []
 
     @property
     def is_frozen(self) -> bool:
@@ -45,8 +47,7 @@ class WorkerHistory:
 
     def attached(self, worker: WorkerId, name: str) -> None:
         """Record and log that a worker has attached."""
-        self.close()
-        self._current = worker
+        self._current, self._silent = worker, None
         self._report.left_unix_ms, self._report.lost = 0, False
         self._report.attached = True
         event(_log, "worker attached", worker=name)
@@ -68,19 +69,27 @@ class WorkerHistory:
         """
         self._note_loss("worker broke off a load", name, "a connection to it broke", loading)
 
-    def watch_silent(self, worker: WorkerId, connection: WorkerConnection) -> None:
-        """Take over the connection of a worker that was dropped for its silence."""
-        if worker == self._current:
+    def watch(
+        self,
+        worker: WorkerId,
+        connection: WorkerConnection,
+        on_end: Callable[[], None],
+        *,
+        is_silent: bool,
+    ) -> None:
+        """Take over a dropped worker's connection, and call `on_end` when the worker closes it."""
+        if is_silent and worker == self._current:
             self._silent = connection
-            connection.watch()
-        else:
-            connection.close()
+        connection.watch(on_end)
+        self._watched = [*(each for each in self._watched if each.is_open), connection]
+        if len(self._watched) > WATCHED_MAX:
+            self._watched.pop(0).close()
 
     def close(self) -> None:
-        """Stop watching a silent worker."""
-        if self._silent is not None:
-            self._silent.close()
-            self._silent = None
+        """Stop watching the dropped workers."""
+        for connection in self._watched:
+            connection.close()
+        self._watched, self._silent = [], None
 
     def _note_loss(self, sentence: str, name: str, reason: str, loading: Loading) -> None:
         report = self._report

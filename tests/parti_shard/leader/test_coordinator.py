@@ -157,7 +157,8 @@ def test_an_owner_that_does_not_release_loses_its_session() -> None:
     assert revoke.cause is Cause.MANUAL
     scene.apply([revoke])
     session = scene.table.members[2].session  # type: ignore[index]
-    for _ in range(6):
+    for _ in range((scene.table.policy.move_deadline_ms + scene.table.lease_ttl_ms) // 500):
+        assert not scene.keeper.is_stopped(session)
         scene.now_ms += 500
         scene.renew(1)
         scene.renew(2)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from parti_shard.ids import NO_MEMBER, NO_SESSION, Epoch, LogIndex, MemberId, PartitionId, SessionId
+from parti_shard.leases.lease import keeper_term_ms
 from parti_shard.leases.own_session import REFUSED_AGAIN_MS, REQUEST_AGAIN_MS, OwnSession
 from parti_shard.leases.profile import Profile
 from parti_shard.protocol.member_frames import Propose, Renew, RenewAck, RenewRefusal, RenewRefused
@@ -137,11 +138,26 @@ def test_a_member_that_is_not_in_its_table_sends_nothing() -> None:
 def test_the_session_of_an_earlier_run_is_not_adopted(bench: Bench) -> None:
     bench.apply(OpenSession(ME, NO_SESSION, NONCE - 1, "me", "host"))
     assert bench.own.session == NO_SESSION
+    bench.own.running(bench.now_ms)
+    bench.pass_time(keeper_term_ms(bench.table.lease_ttl_ms))
     output = bench.next_output()
     assert isinstance(output, OpenSession)
     assert (output.previous_session, output.nonce) == (1, NONCE)
     bench.apply(output)
     assert bench.own.session == 2
+
+
+@pytest.mark.parametrize("is_expired", [False, True])
+def test_a_restart_ends_no_session_whose_lease_may_be_live(bench: Bench, is_expired) -> None:
+    bench.apply(OpenSession(ME, NO_SESSION, NONCE - 1, "me", "host"))
+    assert bench.renewal().session == NO_SESSION
+    bench.pass_time(keeper_term_ms(bench.table.lease_ttl_ms) - 1)
+    assert bench.renewal().session == NO_SESSION
+    if is_expired:
+        bench.apply(ExpireSession(SessionId(1)))
+    else:
+        bench.pass_time(1)
+    assert bench.open() == 2
 
 
 def test_after_an_expiry_the_lease_is_gone_and_the_next_nonce_is_used(bench: Bench) -> None:

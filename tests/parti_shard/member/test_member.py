@@ -219,16 +219,17 @@ def test_a_member_that_is_not_heard_loses_its_session_and_opens_another() -> Non
 
 
 @pytest.mark.slow
-def test_a_restart_ends_the_old_session_at_once() -> None:
+def test_a_restart_opens_a_session_as_soon_as_the_old_lease_has_ended() -> None:
     harness = settled()
     session, mine = harness.session(C), owned(harness, C)
     epochs = [harness.up(C).table.epoch[p] for p in mine]
+    lease_ms = harness.up(C).lease_remaining_ms(harness.clock(C))
     harness.restart(C)
-    assert harness.session(C) == NO_SESSION
-    took_ms = harness.wait(harness.settled, 1_000)
-    assert took_ms <= 100 + TICK_MS + 10  # the leader's next heartbeat
+    took_ms = harness.wait(lambda: harness.session(C) != NO_SESSION)
+    assert lease_ms <= took_ms <= keeper_term_ms(harness.up(C).table.lease_ttl_ms) + 2 * TICK_MS
     assert harness.session(C) > session
-    assert [harness.up(C).table.epoch[p] for p in mine] == [epoch + 1 for epoch in epochs]
+    harness.wait(harness.settled)
+    assert all(harness.up(C).table.epoch[p] > old for p, old in zip(mine, epochs, strict=True))
 
 
 @pytest.mark.slow

@@ -239,6 +239,8 @@ def test_giving_up_revokes_everything_at_once_and_soon_cuts_off_running_calls():
     bench.worker_sends(WorkerInput(released=[(1, 1)]))
     assert bench.router.take_released() == [(1, 1)]
     bench.tick(HANDOVER_MS)
+    assert sorted(bench.orders().cancel) == [(0, 1), (2, 1)]
+    bench.worker_sends(WorkerInput(released=[(0, 1), (2, 1)]))
     assert sorted(bench.router.take_released()) == [(0, 1), (2, 1)]
     answers = bench.answers()
     assert (answers[1].split("/")[1], answers[2].split("/")[1]) == ("UNKNOWN", "NO")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from parti_shard.errors import MalformedFrameError, Reason
 from parti_shard.ids import LogIndex, PartitionId, SessionId, WorkerId
@@ -109,7 +108,6 @@ def test_a_worker_that_does_not_hand_over_in_time_is_cut_off() -> None:
     assert bench.router.take_released() == []
     bench.tick(1)
     assert bench.answers() == {1: "WORKER_LOST/UNKNOWN"}
-    assert bench.router.take_released() == [(0, 1)]
     assert bench.orders().cancel == [(0, 1)]
     assert bench.router.stats.handovers_cut_off == 1
     assert any("cut off" in line for line in bench.router.event_log(PartitionId(0)))
@@ -349,24 +347,16 @@ def test_a_move_after_the_drop_waits_for_the_lease_and_not_for_the_grace(livenes
     assert released_after_ms(bench) == (0 if liveness is Liveness.STOPPED else lease_ms - 500)
 
 
-@pytest.mark.parametrize(("deadline_ms", "wait_ms"), [(15_000, 14_000), (1_500, 1_000)])
-def test_a_move_waits_for_a_long_lease_only_within_its_deadline(deadline_ms, wait_ms):
+def test_a_move_waits_for_a_lease_that_outlasts_its_deadline():
     bench = dropped(60_000)
-    bench.table.policy = replace(bench.table.policy, move_deadline_ms=deadline_ms)
-    bench.announce(0, OTHER)
-    bench.tick(20_000)  # the deadline counts from the leader's revocation
-    assert bench.router.take_released() == []
     bench.revoke(0, OTHER)
-    bench.tick(500)
-    bench.changed(0)
-    assert released_after_ms(bench) == wait_ms - 500
+    assert released_after_ms(bench) == 60_000
 
 
 def test_a_waiting_move_of_an_earlier_worker_does_not_release_the_next_ones_epoch():
     bench = dropped(2_000)
     bench.announce(0, OTHER)
     bench.attach(SECOND)
-    assert bench.router.take_released() == [(0, 1)]
     bench.grant(0, ME)
     assert bench.orders(SECOND).assign == [(0, 2)]
     bench.router.detach_worker(SECOND, bench.now_ms, Departure(liveness=Liveness.SILENT))
@@ -391,10 +381,10 @@ def test_a_new_worker_cuts_off_the_old_one_and_gets_new_epochs_only() -> None:
     last = bench.orders(WORKER)
     assert (last.closed, last.closed_reason) == ("replaced by w10", Reason.CONFLICT)
     assert bench.router.take_worker(WORKER, bench.now_ms) is None
-    assert bench.router.take_released() == [(0, 1)]
     bench.worker_sends(worker_ok(delivery), WORKER)
     assert bench.answers() == {}
     bench.router.detach_worker(WORKER, bench.now_ms)
+    assert bench.router.take_released() == [(0, 1)]
     assert bench.router.worker_ready
 
 

@@ -82,17 +82,19 @@ async def test_the_survivor_continues_alone_with_everything_that_was_committed(
     term, epochs, sessions = run.member.replica.raw.term, list(before.epoch), set(before.sessions)
     await harness.stop_all()
     force(harness)
-    run = await begin_again(harness)
+    began_ms = run.driver.now_ms()
+    run = await harness.start(1)
     table = run.member.table
+    await until(lambda: run.member.is_leader)
+    run.member.router.attach_worker(WorkerId(1), "w", 10, 10, run.driver.now_ms())
     assert run.member.replica.conf_state.voters == (ONE,)
     assert run.member.replica.raw.term > term
     assert table.members[TWO].intent is Intent.CORDON
     assert run.driver.membership.incarnation == 1
-    # The sessions of the others end by their lease, like those of any dead member.
-    assert len(sessions & set(table.sessions)) == 2
-    began_ms = run.driver.now_ms()
+    # All sessions end by their lease, like those of any dead member.
+    await until(lambda: not sessions <= set(table.sessions))
+    assert run.driver.now_ms() - began_ms >= table.lease_ttl_ms
     await until(lambda: set(table.sessions.values()) == {ONE})
-    assert run.driver.now_ms() - began_ms >= table.lease_ttl_ms / 2
     await until(lambda: set(table.members) == {ONE})
     await until(lambda: set(table.owner) == {ONE})
     skipped = [after - epoch for after, epoch in zip(table.epoch, epochs, strict=True)]

@@ -11,8 +11,8 @@ import uvloop
 
 from parti_shard.owner.departure import Departure
 from parti_shard.owner.loading import Loading
-from parti_sidecar.running.worker_connection import duplicate_connection
-from parti_sidecar.running.worker_history import LISTED_MAX, WorkerHistory
+from parti_sidecar.running.worker_connection import WorkerConnection, duplicate_connection
+from parti_sidecar.running.worker_history import LISTED_MAX, WATCHED_MAX, WorkerHistory
 from tests.support.waiting import until
 
 
@@ -25,14 +25,14 @@ def connected(family):
 
 
 @asynccontextmanager
-async def dropped(family, unread=b""):
+async def dropped(family, unread=b"", on_end=lambda: None):
     """Yield the history after a silent worker was dropped, and that worker's socket."""
     loop, history = asyncio.get_running_loop(), WorkerHistory(lambda: 7)
     ours, theirs = connected(family)
     transport, _ = await loop.connect_accepted_socket(asyncio.Protocol, ours)
     closed = loop.create_future()
     history.attached(1, "w")
-    history.watch_silent(1, duplicate_connection(transport, closed))
+    history.watch(1, duplicate_connection(transport, closed), on_end, is_silent=True)
     transport.write(unread)
     transport.abort()
     closed.set_result(None)
@@ -82,6 +82,25 @@ async def test_a_worker_that_wakes_up_finds_its_stream_ended_and_may_attach_agai
         assert not history.is_frozen
 
 
+async def test_the_end_of_a_dropped_worker_is_reported_after_the_next_has_attached():
+    ends = []
+    async with dropped(socket.AF_UNIX, on_end=lambda: ends.append(1)) as (history, theirs):
+        history.attached(2, "w")
+        assert not ends
+        theirs.close()
+        await until(lambda: ends == [1])
+
+
+async def test_only_the_newest_connections_are_watched():
+    history, closed = WorkerHistory(lambda: 7), asyncio.get_running_loop().create_future()
+    connections = [WorkerConnection(socket.socket(), closed) for _ in range(WATCHED_MAX + 1)]
+    for worker, connection in enumerate(connections):
+        history.watch(worker, connection, pytest.fail, is_silent=False)
+    assert [each.is_open for each in connections] == [False] + [True] * WATCHED_MAX
+    history.close()
+    assert not any(each.is_open for each in connections)
+
+
 def test_a_worker_counts_as_attached_until_it_has_left():
     history = WorkerHistory(lambda: 7)
     assert not history.report().attached
@@ -101,8 +120,8 @@ async def test_a_replaced_worker_says_nothing_about_its_successor():
         transport, _ = await loop.connect_accepted_socket(asyncio.Protocol, theirs.dup())
         connection = duplicate_connection(transport, loop.create_future())
         transport.abort()
-        history.watch_silent(1, connection)
-        assert (history.is_frozen, connection.is_open) == (False, False)
+        history.watch(1, connection, lambda: None, is_silent=True)
+        assert not history.is_frozen
         assert history.report().left_unix_ms == 0
 
 

@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from parti_common import garbage
+from parti_shard.placement import flapping
 
 LIBC = ctypes.PyDLL(None)
 POOLED_BYTES_MAX = 512  # Python keeps smaller objects in pools, which `malloc` does not count
@@ -119,6 +120,7 @@ def main():
 
     gc.disable()
     garbage.COLLECT_EVERY_S, garbage.REST_FACTOR = 0.1, 0
+    flapping.FIRST_WAIT_MS = 0  # the same sidecar is killed again and again
     signal.signal(signal.SIGUSR1, leave_a_cycle)
     signal.signal(signal.SIGUSR2, report)
     (folder / f"{os.getpid()}.ready").touch()

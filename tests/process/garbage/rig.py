@@ -34,8 +34,8 @@ TIMES = 20
 GARBAGE_BYTES_MAX = 8 << 10  # of one operation in one process
 # How long each attempt waits for descriptors and tasks to return to their level.
 ATTEMPTS_S = (0.0, 1.0, WAIT_S)
-# On a busy machine, no lease runs out and no worker is dropped.
-SETTINGS = ("lease_ttl_ms=20s", "worker_silence_ms=60s", "worker_grace_ms=60s", "voters_max=1")
+# On a busy machine, no lease runs out and no worker is dropped. Each kill costs a whole lease.
+SETTINGS = ("lease_ttl_ms=10s", "worker_silence_ms=60s", "worker_grace_ms=60s", "voters_max=1")
 
 
 class Rig(GatewayHarness):

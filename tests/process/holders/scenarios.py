@@ -1,10 +1,9 @@
 """The faults and scenarios of the table. The holder is at m2, and its successor at m1.
 
-They stay outside the conditions of G1 in four ways:
+They stay outside the conditions of G1 in three ways:
 
 - A fault comes while the holder is inside its work, and not between a check and the work's start.
 - The server behind the gateway or the entity host is never frozen.
-- A frozen worker that its sidecar has given up wakes only after its last lease.
 - The command of `parti lock` stays inside its work until `parti lock` has exited.
 """
 
@@ -116,7 +115,9 @@ class Scene(GatewayHarness):
 @contextlib.asynccontextmanager
 async def scene_of(folder, holder, fault):
     """Start the cluster, and judge the notes at the end."""
-    scene, lease_s = Scene(folder, holder, fault), 60 if holder.is_lock else LEASE_S
+    # A lock's fault shall end no member's lease, but a restarted sidecar has to wait for its own.
+    lease_s = 60 if holder.is_lock and fault != "restarted sidecar" else LEASE_S
+    scene = Scene(folder, holder, fault)
     flags = sidecar_flags([*SETTINGS, f"lease_ttl_ms={lease_s}s"])
     scene.command = [*holder.command(), str(scene.notes)]
     if holder.is_lock:
@@ -188,8 +189,6 @@ async def lose_partition(scene, *, moving):
             scene.gateway_pid("m2") if is_gateway else (member.host or member.worker).pid
         )
         await scene.until(lambda: len({n.token for n in begun(scene)}) > 1, "a successor works")
-        if scene.fault == "frozen holder":
-            await asyncio.sleep(LEASE_S)
         await scene.let_go_and_heal()
     await scene.until(lambda: set(scene.names("end")) >= set(names), "the backlog is served")
 

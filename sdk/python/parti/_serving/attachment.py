@@ -163,6 +163,7 @@ class Attachment:
         return None
 
     def closed(self) -> None:
+        self.runners.drop_lease()  # the sidecar takes the connection's end as proof of a stop (G1)
         self.welcomed = False
         self._stream = None
         if self._late is not None:
