@@ -12,6 +12,8 @@ from contextlib import closing
 import pytest
 
 from parti.entities._model.wire import pack
+from parti.entities._runtime.due.lanes import cancelled
+from parti.entities._runtime.records import due_row
 from parti.entities.stores._scan import PAGE_ROWS
 from parti.entities.testing import Sandbox, check_shapes
 from tests.parti.entities.findings import having
@@ -93,6 +95,16 @@ async def test_it_finds_what_fails_is_ambiguous_and_is_not_read(tmp_path):
     assert having(lines, "default", "Account.limit", "nothing -> []")
     assert len(lines) == 8
     assert (tmp_path / "bank.db").read_bytes() == before
+
+
+@pytest.mark.slow
+async def test_a_cancelled_tell_is_no_finding(tmp_path):
+    await fill(tmp_path, url := f"sqlite:///{tmp_path}/bank.db")
+    row = cancelled(due_row(("Account", "a", "~~" + "0" * 50), 5, b"", 4), 5)
+    with closing(sqlite3.connect(tmp_path / "bank.db")) as database, database:
+        database.execute("INSERT INTO parti_due VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
+    status, (summary,) = await check(tmp_path, url)
+    assert (status, summary.endswith("; 0 failed")) == (0, True)
 
 
 @pytest.mark.slow

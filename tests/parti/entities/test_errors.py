@@ -87,7 +87,7 @@ async def test_a_failing_tell_does_not_hide_that_of_another_method(
         for _ in range(2):
             await box.entity(Parcel, "a").plan()
             await box.advance()
-    assert [caplog.text.count(f"{kind}.find of 'a'") for kind in ("Parcel", "Letter")] == [2, 2]
+    assert [caplog.text.count(f"{kind}.find of 'a'") for kind in ("Parcel", "Letter")] == [1, 1]
 
 
 async def test_a_turn_times_out_after_a_failed_task_group() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import uuid
 from contextlib import aclosing, closing, suppress
 from typing import NamedTuple
 
@@ -78,6 +79,11 @@ async def _in_thread(replies, call):
 async def entity_call(method, rig, call):
     entity = rig.client.entity(Log, call.key, timeout=call.timeout_s)
     return await getattr(entity, method)(call.text) == call.text
+
+
+async def entity_call_with_id(rig, call):
+    entity = rig.client.entity(Log, call.key, call_id=uuid.uuid4().hex, timeout=call.timeout_s)
+    return await entity.turn(call.text) == call.text
 
 
 async def entity_stream(method, rig, call):

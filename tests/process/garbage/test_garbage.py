@@ -78,6 +78,7 @@ async def test_python_entities(tmp_path):
             await check_endings(rig, methods(callers.entity_call, name), [ending], with_client=True)
         ways = [
             *methods(callers.entity_call, "turn", "read", "nested"),
+            callers.entity_call_with_id,
             *methods(callers.entity_stream, "chunks", "resumable"),
             *methods(callers.entity_viewer, "watch", "broadcast"),
         ]

@@ -34,6 +34,7 @@ from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.versions.recorded import Recorded
 from parti.entities._model.wire import PLANS, Plan
 from parti.entities._runtime.code import target_of
+from parti.entities._runtime.due.lanes import CANCELLED
 from parti.entities._runtime.logs import (
     DELETE_ENTRIES,
     ENTRY_KIND,
@@ -239,7 +240,7 @@ class DryRun:
         name = f"{row.kind} {row.key!r}, " + ("a tell" if is_tell else f"reminder {row.name!r}")
         with self._noting(name):
             plan = PLANS.unpack(row.call)
-            if plan.method == DELETE_ENTRIES:
+            if plan.method in (DELETE_ENTRIES, CANCELLED):
                 return
             if row.kind not in self._kinds:
                 raise LookupError(f"the kind {row.kind} has no class")
