@@ -51,8 +51,9 @@ class TlsHarness(MemoryHarness):
         self._watch()
 
     def _start(self, pod: Object) -> None:
-        """Start a pod and load its TLS files, unless its Secret or ConfigMap is missing."""
-        if sources_of(pod) and self._files_of(pod) is None:
+        """Start a pod and load its TLS files, unless they are missing or its sidecar would exit."""
+        files = self._files_of(pod)
+        if sources_of(pod) and (files is None or not _signed(files[0], files[1])):
             return
         super()._start(pod)
         found = self.kube.find(POD, pod["metadata"]["namespace"], pod["metadata"]["name"])
