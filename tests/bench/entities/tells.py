@@ -196,9 +196,9 @@ async def scaling(postgres: Postgres, rounds: int, ids: int, behind: int, sender
     """
     async with _side(postgres, 2) as few, _side(postgres, 2) as many:
         for side, count in ((few, ids // 1_000), (many, ids)):
-            postgres.sql(OLD_IDS.format(side.schema, count))
-            postgres.sql(f"VACUUM ANALYZE {side.schema}.parti_call")
-            postgres.sql("CHECKPOINT")
+            vacuum = f"VACUUM ANALYZE {side.schema}.parti_call"
+            for statement in (OLD_IDS.format(side.schema, count), vacuum, "CHECKPOINT"):
+                await asyncio.to_thread(postgres.sql, statement)
             await side.call(1_000, IN_FLIGHT, chosen=True)
             await side.move_ms()
         pauses = await _paired(rounds, Side.move_ms, many, few)
