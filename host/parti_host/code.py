@@ -225,7 +225,7 @@ class HostWorker(EntityWorker):
     """An `EntityWorker` whose kinds are those of an application's manifest."""
 
     def __init__(self, application: Application, *, is_first: bool, **options: Any) -> None:
-        """Only the host's first worker waits for the database; later outages keep it ready."""
+        """Only the first worker for a set of kinds waits for the database, to check them."""
         self._application = application
         self._reads = LogReads()
         super().__init__(**options)

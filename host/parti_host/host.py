@@ -40,7 +40,7 @@ class Host:
         self._secret = secret
         self._options = options
         self._stopping = asyncio.Event()
-        self._was_ready = False
+        self._served: object = None  # the kinds with which the host was last ready
 
     @property
     def is_ready(self) -> bool:
@@ -48,7 +48,7 @@ class Host:
         return self.worker is not None and self.worker.counts.attaches > 0
 
     async def run(self) -> None:
-        """Serve until `stop`; raise if the sidecar refuses the worker permanently."""
+        """Serve until `stop`; raise for a rename, or if the sidecar refuses the worker for good."""
         while (manifest := await self._discover()) is not None:
             await self._serve(manifest)
             await self._pause()
@@ -78,7 +78,7 @@ class Host:
 
     async def _serve(self, manifest: Manifest) -> None:
         application = Application(self._endpoint, manifest, self.counts, self._secret)
-        worker = HostWorker(application, is_first=not self._was_ready, **self._options)
+        worker = HostWorker(application, is_first=manifest.kinds != self._served, **self._options)
         self.application, self.worker = application, worker
         self.counts.attaches += 1
         event(_log, "serving entities", kinds=",".join(manifest.kinds))
@@ -97,7 +97,7 @@ class Host:
             await worker.stop()  # the probes continue, so a dead application cannot delay this
             await running
         finally:
-            self._was_ready |= self.is_ready
+            self._served = manifest.kinds if self.is_ready else self._served
             self.application = self.worker = None
             application.close("the host is stopping")
             for task in tasks:

@@ -88,7 +88,12 @@ class RemoteKind:
             self.methods[method].resumable = True
             self.methods[method].after_cancel = self.methods.get(options.on_cancel or "")
         self.logs = entry.logs
+        self._fields = entry.fields
         self._initial = state_fields(entry.version, b"null")
+
+    def field_names(self) -> dict[str, list[str]]:
+        """Return the fields that the manifest lists. A log counts, because it may have been one."""
+        return {x: names if x else [*names, *self.logs] for x, names in self._fields.items()}
 
     def initial(self) -> bytes:
         """Return the state of an entity that has not been saved."""

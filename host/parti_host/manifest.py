@@ -28,6 +28,7 @@ class KindEntry(msgspec.Struct, frozen=True):
     version: Annotated[int, Meta(ge=1, le=entity_limits.VERSION_MAX)] = 1
     logs: tuple[str, ...] = ()
     resumable: dict[str, Resumable] = {}
+    fields: dict[str, list[str]] = {}  # the names in its state, by the path of their object
 
 
 class Manifest(msgspec.Struct, frozen=True):

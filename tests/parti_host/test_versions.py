@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import math
 from dataclasses import dataclass
@@ -173,3 +174,16 @@ async def test_a_null_state_deletes_only_with_deleted(box, app, store, fields, s
     assert (await call(app.url, "Log.answer", "a", line)).status == status
     assert len(await store.keys("Log")) == lines
     assert await box.entity(Log, "a").add() == lines + 1
+
+
+@pytest.mark.slow
+async def test_the_host_ends_if_the_application_renames_a_field(box, app):
+    app.more = {"fields": {"": ["lines"]}}
+    await box.restart()
+    await box.entity(Log, "a").add()
+    app.more = {"fields": {"": ["lines", "note"]}, "logs": []}  # the digest counts the keys
+    await box.entity(Log, "a").add()
+    app.more = {"fields": {"": ["rows"]}}
+    with pytest.raises(TypeError, match=r"drops the field `lines` of Log and adds `rows`"):
+        await asyncio.wait_for(box._running, 30)
+    box.host = None

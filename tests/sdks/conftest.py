@@ -9,7 +9,7 @@ import pytest
 from tests.sdks.deployment import Deployment, deployment
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def hosted(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
     """A cluster with an entity host."""
     with deployment(tmp_path_factory.mktemp("hosted"), entity_store="sqlite") as started:

@@ -135,6 +135,17 @@ func TestAnUpgradeMustNotLoseADefaultOrADigitByUnmarshaling(t *testing.T) {
 	contains(t, logged.String(), "declare field=Gauge.Lines[*].Paid")
 }
 
+func TestTheManifestListsTheFieldsOfEachStruct(t *testing.T) {
+	type node struct {
+		Items map[string][]*item `json:"items"`
+		Next  *node
+		At    time.Time
+	}
+	response := httptest.NewRecorder()
+	hosted(parti.NewKind[node]("Gauge")).ServeHTTP(response, httptest.NewRequest("GET", "/parti/manifest", nil))
+	contains(t, response.Body.String(), `"fields":{"":["items","Next","At"],"Next":["items","Next","At"],"items":["ID","N"]}`)
+}
+
 func TestASavedFieldThatIsNotReadIsLoggedOnce(t *testing.T) {
 	logged := captureLog(t)
 	for range 2 {

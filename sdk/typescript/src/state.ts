@@ -17,6 +17,8 @@ import { isPlainObject, stateToJson, stringify } from "./values.js";
 export interface Shape {
   /** The state of a new entity, as JSON. */
   defaults: string;
+  /** The top-level fields. A schema shows only those that have a default. */
+  fields: string[];
   load: (saved: Fields | null, warn: Warn) => Loaded;
   /** Returns the saved state as `convert` returns it, without what the new version has dropped. */
   upgrade: (saved: Fields, convert: (saved: Fields) => Fields) => Fields;
@@ -84,7 +86,7 @@ function plainShape(given: Fields): Shape {
     const [saved, deleted] = splitRemoved(stored);
     return { ...convert(saved), ...(deleted.length ? { [REMOVED_KEY]: deleted } : {}) };
   };
-  return { defaults: json, load, upgrade };
+  return { defaults: json, fields: [...declared], load, upgrade };
 }
 
 /** Returns the application's own fields of a saved state, and the paths under `REMOVED_KEY`. */
@@ -161,8 +163,10 @@ function trackReads(state: Fields, keys: string[]): Set<string> {
 }
 
 function schemaShape(schema: Schema, kind: string): Shape {
+  const defaults = parsed(schema, {}, `the default of ${kind}'s state`);
   return {
-    defaults: stringify(parsed(schema, {}, `the default of ${kind}'s state`)),
+    defaults: stringify(defaults),
+    fields: Object.keys(defaults),
     load: (saved, warn) => loadWithSchema(schema, splitRemoved(saved)[0], warn),
     upgrade: (saved, convert) => upgradeWithSchema(schema, splitRemoved(saved)[0], convert),
   };

@@ -114,6 +114,12 @@ const Reading = entity("Gate", {
   turns: { read: (c) => c.logs.lines.read(0), id: (c) => c.turnId },
 });
 
+test("the manifest lists the declared fields of a state", async (t) => {
+  const Cart = entity("Cart", { state: { items: [], coupon: undefined as string | undefined } });
+  const text = await (await manifest(await listen(t, handler(Cart)))).text();
+  assert.match(text, /"fields":\{"":\["items","coupon"\]\}/);
+});
+
 test("the manifest has protocol 2 only for logs and resumable turns", async (t) => {
   const Resuming = entity("Other", { state: {}, turns: { a: resumable(async function* () {}) } });
   const protocolOf = async (...kinds: Kind[]) => {

@@ -227,17 +227,16 @@ async def test_a_wrong_result_of_upgrade_entry_does_not_ask_for_a_higher_version
 
 
 @dataclass
-class Remark:
+class Moment:
     at: datetime
-    remark: bytes = b""
 
 
 @pytest.mark.slow
-async def test_a_renamed_attribute_of_the_entries_is_logged(
+async def test_a_removed_attribute_of_the_entries_is_logged(
     box: Sandbox, caplog: pytest.LogCaptureFixture
 ) -> None:
     class Reworded(Logged, name="Device"):
-        events: parti.Log[Remark]
+        events: parti.Log[Moment]
 
     warn_once.cache_clear()
     await box.restart(Logged)

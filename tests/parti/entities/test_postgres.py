@@ -160,7 +160,7 @@ async def test_a_role_that_may_not_update_the_schema_starts_once_the_file_has_ru
     schema, restricted = url.rpartition("=")[2], url.replace("parti@", "tenant@")
     await owner_of(url)
     await as_in_release_0_4(url)
-    await execute(url, "DROP TABLE parti_call, parti_serial")
+    await execute(url, "DROP TABLE parti_call, parti_serial, parti_release")
     postgres.sql(f"CREATE ROLE tenant LOGIN; GRANT USAGE ON SCHEMA {schema} TO tenant")
     postgres.sql(f"GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO tenant")
     with pytest.raises(PermissionError, match=r"postgres_routines\.sql.*grants"):

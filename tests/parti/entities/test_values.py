@@ -236,7 +236,8 @@ def test_a_turn_that_rebuilds_objects_with_unknown_data_is_not_saved(order):
 @pytest.mark.parametrize(
     "url", ["sqlite", pytest.param("postgres", marks=pytest.mark.external)], indirect=True
 )
-async def test_a_renamed_class_or_field_is_logged(box, caplog):
+async def test_a_removed_class_or_field_is_logged(box, caplog):
+    await box.restart(Log, Till)
     await box.entity(Log, "a").add()
     await box.restart(Till)
     await until(lambda: "kind 'Log'" in caplog.text)

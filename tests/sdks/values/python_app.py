@@ -184,8 +184,6 @@ class NewItem:
 
 
 class NewProfile(parti.Entity, name="Profile"):
-    level: int = 3
-    points: int = 0
     terms: NewTerms = NewTerms()
     card: NewCard = NewCard()
     items: list[NewItem] = []  # noqa: RUF012 - copied for each entity
@@ -194,7 +192,7 @@ class NewProfile(parti.Entity, name="Profile"):
         self.terms.days += 1
         self.card.tier += 1
         del self.items[0]
-        return [self.level, self.points, self.terms.days, self.terms.fee]
+        return [self.terms.days, self.terms.fee]
 
 
 @dataclass

@@ -165,15 +165,15 @@ def test_each_value_arrives_equal_or_is_refused_by_name(run, place, sender, rece
 
 
 @pytest.mark.parametrize("pair", PAIRS, ids="-".join)
-def test_added_fields_get_their_defaults_and_removed_or_renamed_ones_are_kept(run, pair):
+def test_added_fields_get_their_defaults_and_removed_ones_are_kept(run, pair):
     _, edited, left = run.profiles[pair]
-    assert edited == [3, 0, 3, 5]  # level, points, terms.days, terms.fee
+    assert edited == [3, 5]  # terms.days, terms.fee
     nested = {"card": {"tier": 2, "rebate": 7}, "items": [{"id": 2, "note": "b"}]}
     assert left == {"credit": 500, "bought": 100, "terms": {"days": 3}, **nested}
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_a_renamed_field_is_logged(run, language):
+def test_a_removed_field_is_logged(run, language):
     assert "bought" in run.logs[language]
 
 

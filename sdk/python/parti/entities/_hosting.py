@@ -40,6 +40,7 @@ from parti.entities._runtime.code import Code, InterruptedCallError, RefusedErro
 from parti.entities._runtime.common import EntityCounts
 from parti.entities._runtime.receipts import receipt_id
 from parti.entities._runtime.records import Cell, Effect
+from parti.entities._runtime.releases import RenamedError
 from parti.entities._runtime.worker import EntityWorker
 from parti.entities.stores import Saved, Store, store_at, store_from_file
 
@@ -63,6 +64,7 @@ __all__ = [
     "Plan",
     "ReadTooLargeError",
     "RefusedError",
+    "RenamedError",
     "RetryAfter",
     "Saved",
     "SharedCall",

@@ -83,7 +83,7 @@ class Driver(parti.Entity):
 @on_both
 async def test_a_removed_kind_can_be_listed_and_erased(url, monkeypatch):
     monkeypatch.setenv("PARTI_ENTITY_REPAIRS", "true")
-    async with Sandbox(Driver, store=url) as box:
+    async with Sandbox(Driver, Log, store=url) as box:
         for key in ("ann", "bob"):
             await box.entity(Driver, key).hire()
         await box.restart(Log)

@@ -13,6 +13,7 @@ import sys
 import parti
 from parti.entities._model.answers import ANSWERS
 from parti.entities._model.proxy import Proxy
+from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 
 TELLS = []  # what `Sender` sends next: a release, with the arguments of `tell`
@@ -55,11 +56,17 @@ class _Transport:
             yield chunk
 
 
+class _StoreOfManyApplications(MemoryStore):
+    """Records no releases, because the classes of two series would look like renames."""
+
+    releases = add_release = None
+
+
 class Cluster(Sandbox):
     """One sandbox for many updates, because starting one costs more than a series."""
 
     def __init__(self):
-        super().__init__(Sender, partitions=1)
+        super().__init__(Sender, partitions=1, store=_StoreOfManyApplications())
         self._keys = map(str, itertools.count())
 
     async def roll(self, old, new, random, counts):

@@ -1,6 +1,6 @@
 package main
 
-// The two versions of a kind whose fields are added, removed and renamed.
+// The two versions of a kind whose fields are added and removed.
 
 import "github.com/parti-dev/parti/sdk/go/parti"
 
@@ -33,23 +33,21 @@ type NewCard struct {
 }
 
 type NewProfile struct {
-	Level  int      `json:"level"`
-	Points int      `json:"points"`
-	Terms  NewTerms `json:"terms"`
-	Card   NewCard  `json:"card"`
-	Items  []struct {
+	Terms NewTerms `json:"terms"`
+	Card  NewCard  `json:"card"`
+	Items []struct {
 		ID int `json:"id"`
 	} `json:"items"`
 }
 
 func profile(old bool) parti.AnyKind {
 	if !old {
-		kind := parti.NewKind[NewProfile]("Profile").WithDefaults(NewProfile{Level: 3, Terms: NewTerms{1, 5}})
+		kind := parti.NewKind[NewProfile]("Profile").WithDefaults(NewProfile{Terms: NewTerms{1, 5}})
 		parti.NewTurn(kind, "edit", func(t *parti.Turn[NewProfile], _ none) ([]int, error) {
 			s := t.State
 			s.Card.Tier++
-			t.State = NewProfile{s.Level, s.Points, NewTerms{s.Terms.Days + 1, s.Terms.Fee}, s.Card, s.Items[1:]}
-			return []int{s.Level, s.Points, t.State.Terms.Days, s.Terms.Fee}, nil
+			t.State = NewProfile{NewTerms{s.Terms.Days + 1, s.Terms.Fee}, s.Card, s.Items[1:]}
+			return []int{t.State.Terms.Days, s.Terms.Fee}, nil
 		})
 		return kind
 	}

@@ -87,19 +87,17 @@ const OldProfile = entity("Profile", {
 
 const NewProfile = entity("Profile", {
   state: {
-    level: 3,
-    points: 0,
     terms: { days: 1, fee: 5 },
     card: { tier: 0 },
     items: [] as { id: number }[],
   },
   turns: {
     edit(c) {
-      const { level, points, terms, card, items } = c.state;
+      const { terms, card, items } = c.state;
       terms.days += 1;
       card.tier += 1;
-      c.state = { level, points, terms, card, items: items.slice(1) };
-      return [level, points, terms.days, terms.fee];
+      c.state = { terms, card, items: items.slice(1) };
+      return [terms.days, terms.fee];
     },
   },
 });

@@ -77,6 +77,14 @@ class ServedKind(Protocol):
         """The names of the logs that the kind declares."""
         ...
 
+    def field_names(self) -> Mapping[str, Collection[str]]:
+        """Return the names of the saved fields at each place that the kind can describe.
+
+        The place "" has the kind's own fields and logs, "cards.owner" has those of the records at
+        that path, whatever containers lie between, and "(Card)" those of a class.
+        """
+        ...
+
     def initial(self) -> bytes:
         """Return the `Cell.state` of an entity that has not been saved; never empty."""
         ...

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 import grpc.aio
 
@@ -26,13 +26,23 @@ from parti_proto import app_pb2, app_pb2_grpc
 
 
 class DatabaseHealth:
-    """The state of one worker's database. `failing_commit` returns why a commit is retried."""
+    """The state of one worker's database. `failing_commit` returns why a commit is retried.
 
-    def __init__(self, common: Common, failing_commit: Callable[[], str]) -> None:
+    The database counts as reached only after `first_check` has returned. Its other errors than
+    DatabaseUnavailableError end `run`.
+    """
+
+    def __init__(
+        self,
+        common: Common,
+        failing_commit: Callable[[], str],
+        first_check: Callable[[], Awaitable[None]],
+    ) -> None:
         self.problem = ""  # the cause of the last check's failure, without secrets
         self.reached = asyncio.Event()
         self._common = common
         self._failing_commit = failing_commit
+        self._first_check = first_check
         # `identity` is the only call that a store must accept before it has taken a partition.
         if not common.optional.has("identity"):
             self.reached.set()
@@ -61,6 +71,8 @@ class DatabaseHealth:
         for _ in range(2):
             try:
                 await self._common.ask(self._common.optional.identity(cluster_id))
+                if not self.reached.is_set():
+                    await self._first_check()
             except DatabaseUnavailableError as error:
                 problem = str(error)
             else:

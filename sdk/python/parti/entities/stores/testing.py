@@ -52,6 +52,14 @@ class StoreContract:
         await _expect_rows(store, ["b"])
         _expect([await store.receipts(fence, 0) for fence in (lost, kept)], [[], [b"b"]])
 
+    async def test_each_release_is_saved_once_and_the_latest_last(self, store: Store) -> None:
+        """A store without `releases` passes, too."""
+        optional = OptionalMethods.of(store)
+        for data in (b"a", b"b" * 10_000, b"a"):
+            await optional.add_release(data)
+        wanted = [b"b" * 10_000, b"a"] if optional.has("releases") else []
+        _expect(await optional.releases(), wanted)
+
     async def test_a_repeated_commit_does_not_bring_back_a_tell_that_has_run(
         self, store: Store
     ) -> None:
