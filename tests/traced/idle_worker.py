@@ -67,7 +67,7 @@ async def main(store, kind, address, stream):
         ),
         parti.Worker(handle, records.address, sources=[feed]),
         parti.Client(entities.address) as client,
-        client.lock("leader", ttl=1),
+        client.lock("leader", ttl=1, cancel_on_loss=False),
     ):
         await source.publish("a", "first")
         await client.entity(Counter, "a").add()

@@ -172,7 +172,7 @@ class Client:
         *,
         value: bytes | str = b"",
         ttl: float | timedelta | None = None,
-        cancel_on_loss: bool = False,
+        cancel_on_loss: bool = True,
     ) -> Lock:
         """Return a cluster-wide lock: `async with client.lock("reports") as lock`.
 
@@ -180,7 +180,8 @@ class Client:
             name: the lock's name.
             value: data about the holder, visible to other clients.
             ttl: seconds until the lock of an unresponsive holder is released (default 10).
-            cancel_on_loss: when the lock is lost, cancel the block and raise `LockLost`.
+            cancel_on_loss: when the lock is lost, cancel the block and raise `LockLost`. With
+                False, the block runs on and ends normally, so it has to watch `lost` itself.
         """
         return Lock(self.kv, name, value=value, ttl=ttl, cancel_on_loss=cancel_on_loss)
 
@@ -190,7 +191,7 @@ class Client:
         value: bytes | str = b"",
         *,
         ttl: float | timedelta | None = None,
-        cancel_on_loss: bool = False,
+        cancel_on_loss: bool = True,
     ) -> Election:
         """Return a leader election: `async with client.elect("main", "pod-1") as leading`.
 

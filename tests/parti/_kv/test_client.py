@@ -328,7 +328,7 @@ async def test_a_released_lock_is_not_held(client: parti.Client) -> None:
 async def test_a_lock_that_cannot_be_kept_alive_is_lost_before_the_cluster_ends_it(
     harness: Sidecar, client: parti.Client
 ) -> None:
-    async with client.lock("l", ttl=1.0) as lock:
+    async with client.lock("l", ttl=1.0, cancel_on_loss=False) as lock:
         assert lock.token
         await harness.close()
         async with asyncio.timeout(5):
@@ -341,7 +341,7 @@ async def test_a_lock_that_cannot_be_kept_alive_is_lost_before_the_cluster_ends_
 
 
 async def test_a_lock_whose_session_ended_is_lost(harness: Sidecar, client: parti.Client) -> None:
-    async with client.lock("l", ttl=1.0) as lock:
+    async with client.lock("l", ttl=1.0, cancel_on_loss=False) as lock:
         session = harness.store.lock(b"l").session
         harness.kv.close_session(object(), session, harness.driver.now_ms(), 1_000)
         harness.driver.touch()

@@ -124,7 +124,10 @@ async def test_a_block_does_not_run_if_its_lock_was_lost_while_acquiring(
 async def test_a_lock_is_not_held_past_its_ttl_even_if_the_loop_was_blocked(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with parti.Client(sidecar.address) as client, client.lock("l", ttl=10) as lock:
+    async with (
+        parti.Client(sidecar.address) as client,
+        client.lock("l", ttl=10, cancel_on_loss=False) as lock,
+    ):
         now_ms = boottime_ms()
         monkeypatch.setattr(_kv_sessions, "boottime_ms", lambda: now_ms + 9_000)
         assert lock.held

@@ -122,7 +122,9 @@ async def test_a_held_lock_cannot_be_acquired() -> None:
 
 async def test_a_lost_lock_reports_the_loss() -> None:
     def run(address: str, lose: Callable[[], None]) -> bool:
-        with SyncClient(address) as client, client.lock("one", ttl=1) as lock:
+        with SyncClient(address) as client:
+            lock = client.lock("one", ttl=1)
+            assert lock.acquire()
             lose()
             assert lock.wait_lost(10)
             return lock.held

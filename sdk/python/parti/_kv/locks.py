@@ -54,7 +54,7 @@ class Lock:
         *,
         value: bytes | str = b"",
         ttl: float | timedelta | None = None,
-        cancel_on_loss: bool = False,
+        cancel_on_loss: bool = True,
     ) -> None:
         self._kv = kv
         self._key = checked_key(name)
@@ -181,7 +181,7 @@ class Lock:
             self._report_loss()
 
     def _report_loss(self) -> None:
-        """Log the loss of an acquired lock once, set `lost`, and cancel the block if requested."""
+        """Log the loss of an acquired lock once, set `lost`, and cancel the block if it may be."""
         if not self._token or self._taking is not None or self._loss_reported:
             return
         self._loss_reported = True

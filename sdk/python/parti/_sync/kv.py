@@ -135,7 +135,10 @@ class SyncLock:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
+        """Release the lock, and raise `LockLost` if it was lost. A thread cannot be cancelled."""
         self.release()
+        if error is None and self._lock._loss_reported:  # noqa: SLF001 - not for users
+            raise LockLost(self.name)
 
     @property
     def name(self) -> str:
