@@ -315,7 +315,10 @@ _FEEDS: Final = (
         "Stalled partitions of feeds",
         "Partitions in which reading or a record fails.",
         "short",
-        ((f"sum by (feed) (parti_feed_stalled_partitions{_OF})", "{{feed}}"),),
+        (
+            (f"sum by (feed) (parti_feed_stalled_partitions{_OF})", "{{feed}}"),
+            (f"sum by (feed) (parti_feed_stopped_partitions{_OF})", "{{feed}}: stopped"),
+        ),
     ),
     Panel(
         "Records that feeds did not handle",

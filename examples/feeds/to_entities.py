@@ -10,7 +10,7 @@ import logging
 import sys
 
 import parti
-from parti.feeds import Gap, Record, Source
+from parti.feeds import Gap, Record, Source, SourceError
 from parti.nats import NatsStream
 
 PAUSE_S = 1
@@ -38,6 +38,8 @@ async def follow(client: parti.Client, lock: parti.Lock, source: Source, partiti
                 account = client.entity(Account, read.key.decode(), call_id=call_id)
                 await account.deposit(int(read.payload))
             elif isinstance(read, Gap):
+                if not read.tolerable:
+                    raise SourceError(f"{read.text}: to continue, delete the key {key}")
                 logger.error("partition %d: %s", partition, read.text)
             if read.position != position:
                 position = read.position

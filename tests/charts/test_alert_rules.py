@@ -44,6 +44,10 @@ CASES = {
         {'parti_worker_unhealthy{check="database"}': "_x10 1x5"},
         {'parti_worker_unhealthy{check="database"}': "_x15 1"},
     ),
+    "PartiFeedStopped": (
+        {'parti_feed_stopped_partitions{feed="a"}': "0x12 1x3"},
+        {'parti_feed_stopped_partitions{feed="a"}': "1x12 0x3", "parti_feed_gaps{}": "0+1x15"},
+    ),
     "PartiDatabaseFailing": (
         {"parti_entity_database_failing{}": "0x9 1x5"},
         {"parti_entity_database_failing{}": "0x14 1"},

@@ -143,7 +143,7 @@ async def test_lag_is_reported_and_a_failing_record_becomes_a_dead_letter(
     assert letter.headers["parti-error"] == "ValueError: not this one"
 
 
-async def test_records_deleted_ahead_of_a_slow_reader_are_reported(
+async def test_records_deleted_ahead_of_a_slow_reader_stop_it(
     broker: Broker, sidecar: FakeSidecar, fenced: Seen
 ) -> None:
     name = await broker.stream()
@@ -153,7 +153,10 @@ async def test_records_deleted_ahead_of_a_slow_reader_are_reported(
         await stored(sidecar, lambda one: fenced.begun)
         await broker.trim(name, keep=1)
         fenced.gates["first"].set()
-        await stored(sidecar, lambda one: one.gaps and "last" in fenced.begun)
+        await stored(sidecar, lambda one: one.stopped)
+        assert "last" not in fenced.begun
+        await parti_command(f"feeds set-position {name} --all --to first --addr {sidecar.address}")
+        await stored(sidecar, lambda one: "last" in fenced.begun and not one.stopped)
 
 
 async def test_a_stream_that_was_recreated_is_noticed(
@@ -167,13 +170,9 @@ async def test_a_stream_that_was_recreated_is_noticed(
     await broker.create(name, 1)
     await publish(broker, name, 3, 4, 5)
     async with parti.Worker(seen, sidecar.address, sources=[seen.feed(broker.source(name))]):
-        if broker.kind == "redis":  # its ids keep rising
-            await stored(sidecar, lambda one: one.gaps == 1)
-        else:
-            await stored(sidecar, lambda one: "recreated" in one.error)
-            await parti_command(
-                f"feeds set-position {name} --all --to first --addr {sidecar.address}"
-            )
+        cause = "was deleted" if broker.kind == "redis" else "recreated"
+        await stored(sidecar, lambda one: cause in one.stopped)
+        await parti_command(f"feeds set-position {name} --all --to first --addr {sidecar.address}")
         await seen.wait(5)
     assert seen.by_key() == {"a": [1, 2, 3, 4, 5]}
 

@@ -249,7 +249,7 @@ async def test_a_gap_is_counted_or_stops_the_partition(sidecar: FakeSidecar) -> 
     source, seen = Memory(), Seen()
     source.add("a", 1, 2, 3)
     source.deleted = 2
-    feeds = [Feed(source), Feed(source, name="strict", on_gap="stop")]
+    feeds = [Feed(source, on_gap="report"), Feed(source, name="default")]
     async with parti.Worker(seen, sidecar.address, sources=feeds):
         await stored(sidecar, lambda one: (one.position, one.gaps) == ("3", 1))
         await stored(sidecar, lambda one: "records are gone" in one.error)

@@ -17,7 +17,7 @@ async def test_metrics_count_only_current_valid_checkpoints_of_owned_partitions(
     values = {
         "a/2/0": Checkpoint(1, lag=100).encoded(),  # before a split
         "a/16/0": Checkpoint(2, lag=1, gaps=4, strays=7).encoded(),
-        "a/16/1": Checkpoint(2, lag=2, dead_letters=5, error="stuck").encoded(),
+        "a/16/1": Checkpoint(2, lag=2, dead_letters=5, error="stuck", stopped="gap").encoded(),
         "a/16/2": Checkpoint(2, lag=100).encoded(),
         "b/16/0": Checkpoint(2).encoded(),
         "c/16/0": b"\xff",
@@ -31,6 +31,7 @@ async def test_metrics_count_only_current_valid_checkpoints_of_owned_partitions(
     assert {one.name: {feed: n for (feed,), n in one.read(readings)} for one in FEEDS} == {
         "parti_feed_lag_records": {"a": 3},
         "parti_feed_stalled_partitions": {"a": 1, "b": 0},
+        "parti_feed_stopped_partitions": {"a": 1, "b": 0},
         "parti_feed_dead_letters": {"a": 5, "b": 0},
         "parti_feed_gaps": {"a": 4, "b": 0},
         "parti_feed_stray_records": {"a": 7},

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import parti
-from parti.feeds import SourceError
+from parti.feeds import Feed, SourceError
 from parti.nats import NatsStream, _consumer
 from parti.nats._server import ApiError, Server
 from parti.testing import FakeSidecar
@@ -189,7 +189,8 @@ async def test_a_full_stream_is_read_while_retention_deletes_its_oldest_records(
 
     monkeypatch.setattr(_consumer.Pulls, "pull", too_late)
     monkeypatch.setattr(_consumer, "SILENCE_S", 30.0)
-    async with parti.Worker(seen, sidecar.address, sources=[nats.source("RING")]):
+    feed = Feed(nats.source("RING"), on_gap="report")
+    async with parti.Worker(seen, sidecar.address, sources=[feed]):
         await seen.wait(2)
         await sidecar.move(0)
         await seen.wait(4)

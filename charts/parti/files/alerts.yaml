@@ -157,6 +157,13 @@ parti-clusters:
     annotations:
       summary: "Feed {{ $labels.feed }} of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} stands still in {{ $value }} partitions"
       description: Their records wait at the broker, which deletes them when its retention ends.
+  - alert: PartiFeedStopped
+    expr: sum by (namespace, parti_dev_cluster, feed) (parti_feed_stopped_partitions) > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "Feed {{ $labels.feed }} of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} has stopped in {{ $value }} partitions"
+      description: The broker has deleted or lost records. The partitions wait until you set their position.
   - alert: PartiLeaderUnstable
     # Every roll changes the leader too, so changes without a takeover have a higher limit.
     expr: >-

@@ -524,6 +524,11 @@ FEEDS = (
         lambda checkpoint: bool(checkpoint.error),
     ),
     _summed(
+        "parti_feed_stopped_partitions",
+        "Stalled partitions of this member that wait for `parti feeds set-position`, as at a gap.",
+        lambda checkpoint: bool(checkpoint.stopped),
+    ),
+    _summed(
         "parti_feed_dead_letters",
         "Dead letters ever stored by the partitions that this member now owns; sum over members.",
         lambda checkpoint: checkpoint.dead_letters,

@@ -46,8 +46,9 @@ class Feed:
         positions: `async def take_over(slot, epoch)`, for exactly one effect. It raises the fence
             of a slot in the application's database and returns the position that the handler
             has stored there last, or None.
-        on_gap: when the broker has deleted unread records, "report" logs and counts that and
-            continues; "stop" waits for `parti feeds set-position`.
+        on_gap: when the broker has deleted unread records, "stop" waits for
+            `parti feeds set-position`, and "report" logs and counts that and continues.
+            "stop_on_loss" stops, but only reports compaction and the deletion of single records.
         separate_keys: the feed's keys are unrelated to those of direct messages and other feeds.
             Otherwise the worker refuses a message whose key has its records in another partition.
         free_placement: publishers may put a key into any partition of the source, such as by
@@ -61,7 +62,7 @@ class Feed:
     dead_letters: str | Callable[[FeedMessage, BaseException], Awaitable[None]] | None = None
     attempts: int = 5
     positions: Callable[[str, int], Awaitable[str | None]] | None = None
-    on_gap: Literal["report", "stop"] = "report"
+    on_gap: Literal["stop_on_loss", "report", "stop"] = "stop_on_loss"
     separate_keys: bool = False
     free_placement: bool = False
 
@@ -76,8 +77,8 @@ class Feed:
             )
         if whole(self.attempts, "number of attempts") < 1:
             raise ValueError("attempts must be at least 1")
-        if self.on_gap not in ("report", "stop"):
-            raise ValueError(f"on_gap must be report or stop, not {self.on_gap!r}")
+        if self.on_gap not in ("stop_on_loss", "report", "stop"):
+            raise ValueError(f"on_gap must be stop_on_loss, report or stop, not {self.on_gap!r}")
         if self.positions is not None and not is_async(self.positions):
             raise TypeError("positions must be an `async def take_over(slot, epoch)`")
         self.separate_keys = self.separate_keys or self.free_placement

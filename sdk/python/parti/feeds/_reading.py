@@ -199,7 +199,7 @@ class Reading:
             async for item in items:
                 if window.closed:
                     return
-                if isinstance(item, Gap) and self._feed.on_gap == "stop":
+                if isinstance(item, Gap) and self._stops_at(item):
                     await self._stop_at(item)
                 message = self._take(item)
                 count += 1
@@ -273,6 +273,10 @@ class Reading:
             position=without_proof(self._source, record.position),
             _record=record,
         )
+
+    def _stops_at(self, gap: Gap) -> bool:
+        on_gap = self._feed.on_gap
+        return on_gap == "stop" or (on_gap == "stop_on_loss" and not gap.tolerable)
 
     async def _stop_at(self, gap: Gap) -> NoReturn:
         """Stop once the records before the gap are done: a new position would skip them too."""

@@ -135,7 +135,7 @@ class KafkaTopic(ProvingSource):
                 if paused or (not records and now_s - checked_s > IDLE_CHECK_S):
                     (cursor, doubt), checked_s = await self._checked(where, cursor, first), now_s
                     if doubt:
-                        yield Gap(cursor.position, doubt)
+                        yield Gap(cursor.position, doubt, tolerable=True)
                 for one in records:
                     if one.offset > cursor.offset:
                         cursor = Cursor.at(one)

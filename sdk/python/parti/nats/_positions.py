@@ -102,6 +102,18 @@ def deleted_between(deleted: Sequence[int], after: int, until: int) -> Sequence[
     return deleted[bisect_right(deleted, after) : bisect_right(deleted, until)]
 
 
+def is_compaction(info: Mapping[str, Any], sequence: int, stored_ns: int) -> bool:
+    """Return whether a stream replaces records, and its other limits have spared the unread ones.
+
+    Those follow `sequence`, and were stored after `stored_ns`, which is 0 if it is unknown.
+    """
+    config = info["config"]
+    replaces = config.get("max_msgs_per_subject", 0) > 0 or config.get("allow_rollup_hdrs")
+    by_age = 0 < config.get("max_age", 0) <= nanoseconds(info["ts"]) - stored_ns
+    by_count = 0 < config.get("max_msgs", 0) < info["state"]["last_seq"] - sequence
+    return bool(replaces) and not (by_age or by_count or config.get("max_bytes", 0) > 0)
+
+
 def stored_ns_of(position: str) -> int | None:
     """Return the proof of a valid position, if it has one."""
     _, separator, stored = position.partition("~")

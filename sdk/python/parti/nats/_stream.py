@@ -23,6 +23,7 @@ from parti.nats._layout import Layout, hash_in_subjects, stored_layout
 from parti.nats._positions import (
     Positions,
     deleted_between,
+    is_compaction,
     last_stored_ns,
     nanoseconds,
     stored_ns_of,
@@ -122,11 +123,12 @@ class NatsStream(ProvingSource):
         await self._check_proof(partition, after, start, info["state"])
         template, may_be_trimmed, state = self._layout.template, bool(after), info["state"]
         deleted: Sequence[int] = ()
+        after_ns = stored_ns_of(after) or 0
 
         async def without_record(sequence: int) -> str:
             nonlocal state
             if state["last_seq"] < sequence:
-                state = await self._state(pulls, created)
+                state = (await self._info(pulls, created))["state"]
             stored_ns = max(last_stored_ns(state), int(pulls.stored_ns or 0))
             return f"{sequence}@{created}~{stored_ns}"
 
@@ -136,12 +138,15 @@ class NatsStream(ProvingSource):
                     # A consumer silently skips records that were deleted while no pull was waiting.
                     # Only the stream's state after the pull reveals them.
                     await pulls.pull()
-                    state = await self._state(pulls, created)
+                    info = await self._info(pulls, created)
+                    state = info["state"]
                     # Report trimmed records but keep the consumer: in a full stream, a new one
                     # would again start after records have been trimmed.
                     if may_be_trimmed and (trimmed := state["first_seq"] - 1) > pulls.sequence:
                         text = self._gap_text(pulls.sequence + 1, trimmed)
-                        yield Gap(await without_record(pulls.sequence), text)
+                        since_ns = int(pulls.stored_ns or after_ns)
+                        tolerable = is_compaction(info, pulls.sequence, since_ns)
+                        yield Gap(await without_record(pulls.sequence), text, tolerable)
                     may_be_trimmed, deleted = True, await self._deleted_in(state)
                 for message in await pulls.take():
                     before, is_record = pulls.sequence, pulls.count(message)
@@ -149,7 +154,7 @@ class NatsStream(ProvingSource):
                     if deleted and (holes := deleted_between(deleted, before, skipped_until)):
                         deleted = ()  # Report deleted records only once for each pull request.
                         text = self._gap_text(holes[0], holes[-1])
-                        yield Gap(await without_record(holes[-1]), text)
+                        yield Gap(await without_record(holes[-1]), text, tolerable=True)
                     if is_record and not _is_marker(message):
                         # For a record with headers, keep its sequence, by which a dead letter
                         # fetches the raw headers.
@@ -305,15 +310,14 @@ class NatsStream(ProvingSource):
                 first = found[0] + 1
         return False
 
-    async def _state(self, pulls: Pulls, created: str) -> Mapping[str, Any]:
-        """Return the state of the stream that a consumer reads, or raise ConsumerLostError."""
+    async def _info(self, pulls: Pulls, created: str) -> dict[str, Any]:
+        """Return the info of the stream that a consumer reads, or raise ConsumerLostError."""
         info = await self._server.info()
         # Over a new connection, the reply may come from a server that has lost records meanwhile.
         if self._positions.observe(info) != created or not pulls.is_connected:
             raise ConsumerLostError
         self._layout.check(info["config"])
-        state: Mapping[str, Any] = info["state"]
-        return state
+        return info
 
     async def _deleted_in(self, state: Mapping[str, Any]) -> Sequence[int]:
         """Return the sorted sequences between the first and the last record that may be deleted."""

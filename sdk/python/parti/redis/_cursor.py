@@ -74,19 +74,20 @@ class Cursor:
         `behind` holds the last entry up to the position, if there is one. It was read after the
         entries, and `extent` after it.
         """
-        text = self._replaced(behind, extent)
+        text, tolerable = self._replaced(behind, extent), True
         if extent.begins_after(self.entry_id):
             # Entries that were deleted after XREAD had returned them are not lost.
             rescued = sum(extent.has_deleted(raw_id.decode()) for raw_id, _ in entries)
             deleted = max(0, extent.deleted - rescued)
-            text = text or self._trimmed(deleted)
+            if not text:
+                text, tolerable = self._trimmed(deleted), self._may_be_untrimmed(deleted, extent)
             # If the last fetched entry is gone too, entries may be missing before or after the
             # fetched ones. A known number reports both now. Without one, the next fetch must do so.
             if self._number is not None or not entries or rescued < len(entries):
                 self._number = deleted
         self._digest = _digest_of(*behind[0]) if behind else _NO_ENTRY
         if text:
-            yield Gap(self.position, text)
+            yield Gap(self.position, text, tolerable)
         hole = extent.max_deleted_id
         hole_ahead = not extent.begins_after(hole) and ordered(hole) > ordered(self.entry_id)
         for raw_id, fields in entries:
@@ -94,7 +95,7 @@ class Cursor:
             if hole_ahead and ordered(self.entry_id) < ordered(hole) < ordered(entry_id):
                 self.entry_id = hole
                 text = f"{self._stream} has deleted unread entries, the last at position {hole}"
-                yield Gap(self.position, text)
+                yield Gap(self.position, text, tolerable=True)
             self.entry_id, self._digest = entry_id, _digest_of(raw_id, fields)
             if entry_id == extent.last_id:
                 self._number = extent.added
@@ -111,6 +112,13 @@ class Cursor:
         if count < 0:
             return f"{self._stream} was deleted, including any unread records"
         return f"{self._stream} has lost {count} records that were not read" if count else ""
+
+    def _may_be_untrimmed(self, deleted: int, extent: Extent) -> bool:
+        """Return whether the reader cannot count yet, or misses only an entry that XDEL removed."""
+        if self._number is None:
+            return True
+        is_unread = ordered(extent.max_deleted_id) > ordered(self.entry_id)
+        return is_unread and deleted - self._number == 1
 
     def _replaced(self, behind: list[Any], extent: Extent) -> str:
         """Describe how the stream has lost the position; empty if it has not.
