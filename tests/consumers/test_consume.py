@@ -183,26 +183,59 @@ async def test_a_broker_that_forgets_acknowledgements_repeats_nothing(rig, tmp_p
     assert rig.numbers("began") == [1, 2, 3]
 
 
-async def test_a_reset_is_logged_once_and_replays_only_while_the_item_is_removed(rig):
-    async def reset():
-        await rig.nats.call("CONSUMER.RESET", "S", {"seq": 2}, NAME)
+@pytest.mark.parametrize("moved", [False, True])
+async def test_a_reset_runs_the_records_again(rig, moved):
+    async def waits():
+        info = await rig.info()
+        return info["num_waiting"] and not info["num_ack_pending"]
 
     await rig.start(record(1), record(2), record(3))
     await rig.until("ended", 3)
-    assert "was reset" not in rig.log.read_text()
-    await reset()
-    await rig.publish(record(4))
-    await rig.until("ended", 4)
-    assert rig.numbers("began") == [1, 2, 3, 4]
-    assert rig.log.read_text().count("was reset") == 1
-    async with parti.Client(rig.sidecar.address) as client:
-        await client.items("regions").remove(ITEM)
-        await rig.logs("the item has stopped")
-        await reset()
-        await rig.publish(record(5))
-        await client.items("regions").add(ITEM)
-    await rig.until("ended", 5)
-    assert rig.numbers("began") == [1, 2, 3, 4, 2, 3, 4, 5]
+    if moved:  # the new owner knows the position only from the broker
+        await rig.sidecar.move(0)
+    for first, last in ((3, 4), (1, 5)):
+        await eventually(waits, "the consumer is idle")
+        await rig.nats.call("CONSUMER.RESET", "S", {"seq": first}, NAME)
+        await rig.publish(record(last))
+        await rig.until("ended", last)
+    assert rig.numbers("began") == [1, 2, 3, 3, 4, 1, 2, 3, 4, 5]
+
+
+async def test_an_interest_stream_is_refused_until_the_consumer_exists(rig):
+    await rig.nats.delete("S")
+    await rig.create_stream(retention="interest")
+    await rig.start()
+    await rig.logs("interest retention")
+    assert not (await rig.nats.call("STREAM.INFO", "S"))["state"]["consumer_count"]
+    await rig.create_consumer()
+    await rig.publish(record(1))
+    await rig.until("ended", 1)
+
+
+async def test_a_delete_marker_is_no_record(rig):
+    async def has_marker():
+        return (await rig.nats.call("STREAM.INFO", "S"))["state"]["last_seq"] == 2
+
+    await rig.start(record(1))
+    await rig.until("ended", 1)
+    config = (await rig.nats.call("STREAM.INFO", "S"))["config"]
+    marking = {"max_age": 10**9, "allow_msg_ttl": True, "subject_delete_marker_ttl": 600 * 10**9}
+    await rig.nats.call("STREAM.UPDATE", "S", config | marking)
+    await eventually(has_marker, "the record has expired")
+    await rig.nats.call("STREAM.UPDATE", "S", config | marking | {"max_age": 0})
+    await rig.publish(record(2))
+    await rig.until("ended", 2)
+    assert rig.numbers("began") == [1, 2]
+
+
+async def test_empty_records_run_whatever_their_status_header_says(rig):
+    statuses = ["shipped", "100", "404", "408", "409", "503"]
+    async with await connect(rig.nats.address) as client:
+        for headers in (None, *({"Status": one} for one in statuses)):
+            await client.jetstream().publish(SUBJECT, b"", timeout=30, headers=headers)
+    await rig.start(record(1))
+    await rig.until("ended", 1)
+    assert rig.numbers("began") == [0] * (1 + len(statuses)) + [1]
 
 
 async def test_a_consumer_of_arloliu_parti_is_continued_with_its_unfinished_records(rig):

@@ -1,8 +1,8 @@
 """A worker that consumes a stream and prints what it does: `worker.py SERVER STREAM`.
 
 A record has four words: its number, its duration in milliseconds, how many of its deliveries fail,
-and whether they `raise` or answer with `nak`. With `NO_CANCEL` set, the consumer misses its item's
-cancellation, as it does for a moment after a freeze.
+and whether they `raise` or answer with `nak`. An empty record has the number 0. With `NO_CANCEL`
+set, the consumer misses its item's cancellation, as it does for a moment after a freeze.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from parti.nats import consume
 
 
 async def handle(item, record):
-    number, ms, failures, how = record.data.decode().split()
+    number, ms, failures, how = (record.data.decode() or "0 0 0 raise").split()
 
     def note(what):
         line = f"event {time.time_ns()} {what} {item.name} {number} {item.epoch} {os.getpid()}\n"

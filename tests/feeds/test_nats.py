@@ -61,22 +61,18 @@ async def test_a_stream_with_records_is_copied(nats: Nats, sidecar: FakeSidecar)
     assert seen.by_key() == {"a": [1, 2]}
 
 
-async def test_a_copy_of_a_missing_stream_is_created_with_a_warning(nats: Nats, caplog) -> None:
+async def test_a_copy_of_a_missing_stream_is_refused(nats: Nats) -> None:
     line = "nats prepare EARLY --copy-of LATE --subject 'late.*' --partitions 1"
     line += f" --server {nats.address}"
-    for outcome in ("created", "unchanged"):
-        assert outcome in await parti_command(line)
-        assert "no stream LATE" in caplog.text
-        caplog.clear()
+    assert "no stream LATE" in await parti_command(line, fails=True)
     await nats.call("STREAM.CREATE", "LATE", {"name": "LATE", "subjects": ["late.*"]})
-    await parti_command(line)
-    assert "LATE" not in caplog.text
+    assert "created" in await parti_command(line)
+    await nats.delete("LATE")
+    assert "unchanged" in await parti_command(line)
 
 
 @pytest.mark.parametrize("error", [ApiError("denied"), ConnectionError("silent")])
-async def test_a_copy_is_created_if_its_original_cannot_be_checked(
-    nats, monkeypatch, caplog, error
-):
+async def test_a_copy_is_refused_if_its_original_cannot_be_checked(nats, monkeypatch, error):
     call, copy = Server.call, f"COPY_{error}"
 
     async def failing(server, *arguments):
@@ -86,8 +82,8 @@ async def test_a_copy_is_created_if_its_original_cannot_be_checked(
 
     monkeypatch.setattr(Server, "call", failing)
     options = f"--subject 'hidden.*' --partitions 1 --server {nats.address}"
-    assert "created" in await parti_command(f"nats prepare {copy} --copy-of HIDDEN {options}")
-    assert f"HIDDEN exists: {error}" in caplog.text
+    said = await parti_command(f"nats prepare {copy} --copy-of HIDDEN {options}", fails=True)
+    assert f"HIDDEN: {error}" in said
 
 
 @pytest.mark.parametrize("headers", [{}, {"a": "b"}, {"tag": " grüße ", "empty": ""}])
@@ -102,14 +98,39 @@ async def test_a_record_above_max_payload_is_rejected_without_a_reconnect(nats: 
         assert client.is_connected
 
 
-@pytest.mark.parametrize("retention", ["limits", "workqueue", "interest"])
-async def test_the_advice_to_copy_warns_if_that_can_empty_the_stream(nats: Nats, retention) -> None:
-    config = {"name": retention, "subjects": [f"{retention}.>"], "retention": retention}
-    await nats.call("STREAM.CREATE", retention, config)
-    options = f"--subject '{retention}.*' --partitions 1 --server {nats.address}"
-    advice = await parti_command(f"nats prepare {retention} {options}", fails=True)
-    assert "--copy-of" in advice
-    assert ("empty" in advice) == (retention != "limits")
+@pytest.mark.parametrize(
+    ("name", "retention", "consumed", "is_copied"),
+    [
+        ("kept", "limits", None, True),
+        ("idle", "workqueue", None, False),
+        ("part", "workqueue", "part.a", False),
+        ("deep", "workqueue", "deep.*.>", False),
+        ("same", "workqueue", "same.*", True),
+        ("wide", "workqueue", "wide.>", True),
+        ("whole", "workqueue", "", True),
+        ("wanted", "interest", "", True),
+    ],
+)
+async def test_a_copy_takes_no_record_from_its_original(nats, name, retention, consumed, is_copied):
+    async def count(stream):
+        return (await nats.call("STREAM.INFO", stream))["state"]["messages"]
+
+    async def has_copied():
+        return await count(f"{name}_copy") == 1
+
+    config = {"name": name, "subjects": [f"{name}.>"], "retention": retention}
+    await nats.call("STREAM.CREATE", name, config)
+    if consumed is not None:
+        consumer = {"durable_name": "own", "filter_subject": consumed, "ack_policy": "explicit"}
+        await nats.call("CONSUMER.CREATE", name, {"stream_name": name, "config": consumer}, "own")
+    await nats.publish(f"{name}.b", 1)
+    line = f"nats prepare {name}_copy --copy-of {name} --subject '{name}.*' --partitions 1"
+    said = await parti_command(f"{line} --server {nats.address}", fails=not is_copied)
+    if is_copied:
+        await eventually(has_copied, "the record is copied")
+    else:
+        assert "no durable consumer" in said
+    assert await count(name) == 1
 
 
 async def test_publishers_that_choose_the_partition_agree_with_direct_messages(nats: Nats) -> None:

@@ -1,7 +1,6 @@
 package consumer
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -15,7 +14,6 @@ import (
 
 const (
 	deadServerWaitMax = 30 * time.Second // pings that need longer to find a dead server get a warning
-	connectionCheck   = 2 * time.Second
 	resubscribeEvery  = 10 * time.Second
 )
 
@@ -42,27 +40,6 @@ func warnOfOptions(options *nats.Options) {
 	if !options.IgnoreAuthErrorAbort {
 		warn("closes for good after two refused logins", "connect with nats.IgnoreAuthErrorAbort()")
 	}
-}
-
-// whileConnected returns a context that ends when two checks in a row find no connection. The
-// library would wait for the next record without an error, for as long as the outage lasts.
-func whileConnected(ctx context.Context, conn *nats.Conn) (context.Context, context.CancelCauseFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	go func() {
-		for ticks, was := time.Tick(connectionCheck), true; ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-ticks:
-			}
-			is := conn.IsConnected()
-			if !is && !was {
-				cancel(disconnected(conn))
-			}
-			was = is
-		}
-	}()
-	return ctx, cancel
 }
 
 func disconnected(conn *nats.Conn) error {

@@ -3,13 +3,13 @@
 package consumer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/parti-dev/parti/sdk/go-worker/worker"
 )
@@ -17,8 +17,6 @@ import (
 const (
 	ackWait        = 3 * time.Second // after a crash, the running record waits this long
 	keepAliveEvery = ackWait / 3
-	pullRecords    = 500
-	pullExpiry     = 5 * time.Second // a frozen process attracts records for this long
 	giveBackWait   = time.Second
 	brokerStepsMax = 4                // the pauses for a failing broker stop growing at about 2 s
 	stableAfter    = 30 * time.Second // a failure after this long is the first of a new series
@@ -75,7 +73,10 @@ type reader struct {
 
 // read runs records until ctx ends or the broker fails.
 func (r *reader) read(ctx, handling context.Context) error {
-	if conn := r.js.Conn(); !conn.IsConnected() { // requests would pile up in its reconnect buffer
+	conn := r.js.Conn()
+	broken := conn.StatusChanged(nats.DISCONNECTED, nats.RECONNECTING, nats.CLOSED)
+	defer conn.RemoveStatusListener(broken)
+	if !conn.IsConnected() { // requests would pile up in its reconnect buffer
 		return disconnected(conn)
 	}
 	records, err := r.open(ctx)
@@ -83,13 +84,11 @@ func (r *reader) read(ctx, handling context.Context) error {
 		return err
 	}
 	defer r.giveBack(records)
-	defer context.AfterFunc(ctx, records.Drain)()
-	connected, end := whileConnected(ctx, r.js.Conn())
-	defer end(nil)
-	for untilEnd := jetstream.NextContext(connected); ; {
-		record, err := records.Next(untilEnd)
+	defer context.AfterFunc(ctx, records.stop)()
+	for {
+		record, err := records.next(ctx, broken)
 		if err != nil {
-			return cmp.Or(context.Cause(connected), err)
+			return err
 		}
 		r.current.Store(&record)
 		if ctx.Err() != nil || !r.item.Grant.Held() { // after a freeze, a record can arrive before ctx ends
@@ -109,6 +108,7 @@ func (r *reader) run(ctx, handling context.Context, record jetstream.Msg) error 
 		return err
 	}
 	at := position{meta.Sequence.Stream, meta.Timestamp}
+	r.noteDelivery(at, meta.Sequence.Consumer)
 	if r.done.covers(at) {
 		if err := r.checkOrder(handling); err != nil {
 			return err
@@ -118,7 +118,10 @@ func (r *reader) run(ctx, handling context.Context, record jetstream.Msg) error 
 		}
 		return record.Ack()
 	}
-	if err := r.handle(handling, record); err != nil {
+	if !isMarker(record) {
+		err = r.handle(handling, record)
+	}
+	if err != nil {
 		r.item.BackOff(ctx, r.failures, fmt.Errorf("record %d of stream %s: %w", at.sequence, r.stream, err))
 		r.failures++
 		return record.Nak()
@@ -150,17 +153,12 @@ func (r *reader) keepAlive(ctx, handling context.Context, cancel context.CancelC
 
 // giveBack ends the subscription, and then returns the unanswered records to the broker. If that
 // fails, the broker takes them back after ackWait.
-func (r *reader) giveBack(records jetstream.MessagesContext) {
+func (r *reader) giveBack(records *pulls) {
 	var unanswered []jetstream.Msg
 	if record := r.current.Swap(nil); record != nil {
 		unanswered = append(unanswered, *record)
 	}
-	records.Drain()
-	briefly := jetstream.NextMaxWait(giveBackWait)
-	for record, err := records.Next(briefly); err == nil; record, err = records.Next(briefly) {
-		unanswered = append(unanswered, record)
-	}
-	for _, record := range unanswered {
+	for _, record := range append(unanswered, records.rest()...) {
 		_ = record.Nak()
 	}
 	_ = r.js.Conn().FlushTimeout(giveBackWait) // the process may exit next

@@ -45,6 +45,7 @@ type durable struct {
 	config    jetstream.ConsumerConfig
 	done      position // all records up to here are done
 	unordered uint64   // up to this sequence, another program has left several records unacknowledged
+	passed    uint64   // since open, the broker has shown that it is beyond this sequence
 	warnedAt  position
 }
 
@@ -93,7 +94,7 @@ func changes(from, to jetstream.ConsumerConfig) string {
 }
 
 // open continues or creates the consumer, and subscribes to it.
-func (d *durable) open(ctx context.Context) (jetstream.MessagesContext, error) {
+func (d *durable) open(ctx context.Context) (*pulls, error) {
 	consumer, err := d.js.Consumer(ctx, d.stream, d.config.Durable)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		consumer, err = d.create(ctx)
@@ -123,11 +124,10 @@ func (d *durable) open(ctx context.Context) (jetstream.MessagesContext, error) {
 	} else if info.NumAckPending == 0 {
 		floor = info.Delivered.Stream
 	}
-	if floor > d.done.sequence {
+	if d.passed = floor; floor > d.done.sequence {
 		d.done = position{floor, info.TimeStamp}
 	}
-	return consumer.Messages(jetstream.PullMaxMessages(min(batch, pullRecords)),
-		jetstream.PullExpiry(pullExpiry), jetstream.PullHeartbeat(pullExpiry/2))
+	return subscribe(d.js, d.stream, d.config.Durable, min(batch, pullRecords))
 }
 
 // create starts a consumer after the records that are done, if the stream still has any of those.
@@ -137,6 +137,10 @@ func (d *durable) create(ctx context.Context) (jetstream.Consumer, error) {
 		return nil, err
 	}
 	info, config := stream.CachedInfo(), d.config
+	if info.Config.Retention == jetstream.InterestPolicy {
+		return nil, fmt.Errorf("the stream has interest retention, so it drops the records of %s while consumer %s does not exist: "+
+			"use limits or workqueue retention, or create the consumer before you publish", d.subject, config.Durable)
+	}
 	config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = jetstream.DeliverAllPolicy, 0, nil
 	hasDone := d.done.covers(position{info.State.FirstSeq, info.State.FirstTime}) && d.done.sequence <= info.State.LastSeq
 	if hasDone && info.Config.Retention != jetstream.WorkQueuePolicy { // a work queue allows no start
@@ -161,12 +165,22 @@ func (d *durable) advance(to position) {
 	}
 }
 
+// noteDelivery goes back to a record if the consumer was reset to it, which restarts the delivery
+// numbers. A broker that crashes can go back too. But that interrupts the pulls, and open then
+// lowers passed.
+func (d *durable) noteDelivery(at position, number uint64) {
+	if number == 1 && at.sequence <= d.passed {
+		d.done, d.unordered = position{at.sequence - 1, at.stored}, 0
+	}
+	d.passed = at.sequence
+}
+
 // warnOfSkipping logs that the broker delivers finished records as new ones, once for each position.
 func (d *durable) warnOfSkipping() {
 	if d.warnedAt != d.done {
 		d.warnedAt = d.done
-		slog.Warn("parti: the consumer was reset or has lost acknowledgements: skipping the finished records",
+		slog.Warn("parti: the consumer has lost acknowledgements, or was reset during an outage: skipping the finished records",
 			"stream", d.stream, "consumer", d.config.Durable, "upTo", d.done.sequence,
-			"remedy", "to run them again, remove the item while you reset its consumer")
+			"remedy", "to run them again, reset it now")
 	}
 }

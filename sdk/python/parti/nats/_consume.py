@@ -22,6 +22,7 @@ from parti._items.runs import Item, Job
 from parti._items.shares import current_share
 from parti._serving.owned_partition import OwnedPartition
 from parti._values import boottime_ms
+from parti.nats._consumer import is_marker
 from parti.nats._durable import ACK_WAIT_S, Durable, Position
 from parti.nats._server import ANSWER_S, ApiError, Server, shared_server
 from parti_common.net.backoff import LOCAL_RETRY, Backoff, Schedule
@@ -160,6 +161,7 @@ class _Reader:
     async def _run(self, record: Msg) -> None:
         """Handle a record unless it is done already, and answer the broker."""
         at = Position(record.metadata.sequence.stream, record.metadata.timestamp)
+        self._durable.note_delivery(at, record.metadata.sequence.consumer)
         if self._durable.done.covers(at):
             await self._durable.check_order(self._server)
             if record.metadata.num_delivered == 1:  # otherwise only its acknowledgement was late
@@ -173,7 +175,8 @@ class _Reader:
         """Call the handler, acknowledge its success, and return whether it has succeeded."""
         self._handling = True
         try:
-            await self._handle(record)
+            if not is_marker(record):
+                await self._handle(record)
         except Exception as error:  # noqa: BLE001 - the application's
             failure = RuntimeError(f"record {at.sequence} of stream {self._server.stream} failed")
             failure.__cause__ = error

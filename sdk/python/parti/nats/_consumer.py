@@ -208,3 +208,8 @@ class Pulls:
         if self._answered:
             return ConsumerLostError()
         return ConnectionError(f"NATS has not answered a pull from {self._subject}")
+
+
+def is_marker(message: Msg) -> bool:
+    """Return whether the server wrote this message to mark that a subject's records expired."""
+    return not message.data and "Nats-Marker-Reason" in (message.headers or ())

@@ -70,6 +70,7 @@ class Durable:
         # Up to this sequence, another program has left several records unacknowledged.
         self._unordered = 0
         self._warned_at = _START
+        self._passed = 0  # since `open`, the broker has shown that it is beyond this sequence
 
     async def open(self, server: Server) -> int:
         """Continue or create the consumer, and return how many records a pull may ask for."""
@@ -93,6 +94,7 @@ class Durable:
             logger.warning("changed consumer %s of %s: %s", self.name, server.stream, changes)
         pending = info["num_ack_pending"]
         floor = info["ack_floor" if pending else "delivered"]["stream_seq"]
+        self._passed = floor
         if floor > self.done.sequence:
             self.done = Position(floor, datetime.fromisoformat(info["ts"]))
         self._unordered = info["delivered"]["stream_seq"] if pending > 1 else 0
@@ -106,13 +108,23 @@ class Durable:
         if info["config"].get("max_ack_pending") != 1:
             raise ApiError(f"another program has changed max_ack_pending of consumer {self.name}")
 
+    def note_delivery(self, at: Position, number: int) -> None:
+        """Go back to a record if the consumer was reset to it, which restarts the delivery numbers.
+
+        A broker that crashes can go back too. But that interrupts the pulls, and `open` then
+        lowers `_passed`.
+        """
+        if number == 1 and at.sequence <= self._passed:
+            self.done, self._unordered = Position(at.sequence - 1, at.stored), 0
+        self._passed = at.sequence
+
     def warn_of_skipping(self, server: Server) -> None:
         """Log that the broker delivers finished records as new ones, once for each position."""
         if self._warned_at != self.done:
             self._warned_at = self.done
             logger.warning(
-                "consumer %s of %s was reset or has lost acknowledgements: skipping the finished "
-                "records up to %d. To run them again, remove the item while you reset its consumer",
+                "consumer %s of %s has lost acknowledgements, or was reset during an outage: "
+                "skipping the finished records up to %d. To run them again, reset it now",
                 self.name,
                 server.stream,
                 self.done.sequence,
@@ -136,6 +148,12 @@ class Durable:
     async def _start(self, server: Server) -> dict[str, Any]:
         """Return settings that start after the finished records, if the stream still has any."""
         info = await server.info()
+        if info["config"]["retention"] == "interest":
+            raise ValueError(
+                f"stream {server.stream} has interest retention, so it drops the records of "
+                f"{self._subject} while consumer {self.name} does not exist: use limits or "
+                "workqueue retention, or create the consumer before you publish"
+            )
         state, start = info["state"], {"deliver_policy": "all", "opt_start_seq": 0}
         first = Position(state["first_seq"], datetime.fromisoformat(state["first_ts"]))
         has_done = self.done.covers(first) and self.done.sequence <= state["last_seq"]

@@ -13,6 +13,7 @@ from parti.feeds._strays import stray_text
 from parti.nats._layout import Layout, stored_layout
 from parti.nats._server import ApiError, NoStreamError, Server, checked_name
 from parti.nats._strays import strays_of, subjects_of
+from parti.nats._subjects import includes
 
 logger = logging.getLogger("parti.feeds")
 
@@ -71,20 +72,20 @@ async def prepare(
     **options: Any,
 ) -> Literal["created", "updated", "unchanged"]:
     """Create the stream that `stream_config` describes. An existing stream keeps its other
-    settings, and gets back a transform that it has lost. Its stray records are logged, and so is a
-    missing original of a copy.
+    settings, and gets back a transform that it has lost. Its stray records are logged.
 
-    Raise SourceError if an existing stream does not fit. `domain` is the JetStream domain, and
-    `options` are passed to `nats.connect`.
+    Raise SourceError if an existing stream does not fit, or if a new copy has no original or would
+    take records from it. `domain` is the JetStream domain, and `options` are passed to
+    `nats.connect`.
     """
     server = Server(config["name"], servers, options, domain)
-    for source in config.get("sources") or ():
-        if not source.get("external"):  # in another account or domain
-            await _log_if_missing(Server(source["name"], servers, options, domain))
     try:
         try:
             info = await server.info()
         except NoStreamError:
+            for source in config.get("sources") or ():
+                if not source.get("external"):  # in another account or domain
+                    await _check_original(Server(source["name"], servers, options, domain), source)
             await _create(server, config)
             return "created"
         if (layout := stored_layout(config)) is None:
@@ -100,19 +101,45 @@ async def prepare(
         await server.close()
 
 
-async def _log_if_missing(original: Server) -> None:
-    """Warn if a copy's original does not exist. NATS accepts that, as it may come later."""
+async def _check_original(original: Server, source: Mapping[str, Any]) -> None:
+    """Raise SourceError unless a copy's original exists, and would keep its records.
+
+    A work queue deletes each copied record for which it has no other consumer.
+    """
+    name = original.stream
     try:
-        await original.info()
+        if (await original.info())["config"]["retention"] != "workqueue":
+            return
+        filters = await _durable_filters(original)
     except NoStreamError:
-        logger.warning(
-            "there is no stream %s, so nothing is copied: check the name, or create it",
-            original.stream,
-        )
-    except (ApiError, ConnectionError) as error:  # `prepare` does not depend on the original
-        logger.warning("cannot check whether stream %s exists: %s", original.stream, error)
+        raise SourceError(
+            f"there is no stream {name} to copy: check the name, or create it"
+        ) from None
+    except (ApiError, ConnectionError) as error:
+        raise SourceError(
+            f"cannot check whether a copy would empty stream {name}: {error}"
+        ) from None
     finally:
         await original.close()
+    for subject in [one["src"] for one in source.get("subject_transforms") or ()] or [">"]:
+        if not any(includes(one, subject) for one in filters):
+            raise SourceError(
+                f"the work queue {name} has no durable consumer of all of {subject}, so a copy "
+                "would take its records: create that consumer first, and keep it"
+            )
+
+
+async def _durable_filters(server: Server) -> list[str]:
+    """Return the subject filters of a stream's durable consumers."""
+    configs: list[Mapping[str, Any]] = []
+    while page := (await server.call("CONSUMER.LIST", {"offset": len(configs)}))["consumers"]:
+        configs += (one["config"] for one in page)
+    return [
+        subject
+        for one in configs
+        if one.get("durable_name") and not one.get("sourcing")
+        for subject in one.get("filter_subjects") or [one.get("filter_subject") or ">"]
+    ]
 
 
 async def _log_strays(server: Server, layout: Layout, state: Mapping[str, Any]) -> None:
@@ -158,16 +185,6 @@ def _consumer_limit(account: Mapping[str, Any], replicas: int) -> int:
     return int(tier["limits"]["max_consumers"])
 
 
-def _effect_of_a_copy(config: Mapping[str, Any]) -> str:
-    """Return a warning to append, if a stream deletes the records that a consumer has read."""
-    if (retention := config.get("retention", "limits")) == "limits":
-        return ""
-    return (
-        f". Warning: its retention is {retention}, so the copy consumes its records and can "
-        "empty it; stop its present consumers first"
-    )
-
-
 async def _lost_transform(server: Server, info: Mapping[str, Any], layout: Layout) -> bool:
     """Return whether the stream's metadata or records show that it had the layout's transform."""
     config, template = info["config"], layout.template
@@ -202,7 +219,7 @@ def _adapted(
         if in_use or "sources" in wanted or config.get("subjects") != wanted["subjects"]:
             raise SourceError(
                 f"stream {config['name']} has records or subjects without a partition: prepare "
-                f"a second stream with --copy-of {config['name']}{_effect_of_a_copy(config)}"
+                f"a second stream with --copy-of {config['name']}"
             )
         config["subject_transform"] = wanted["subject_transform"]
     layout.check(config)

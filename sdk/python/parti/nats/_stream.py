@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from nats import errors
-from nats.aio.msg import Msg
 
 from parti._arguments import as_bytes, as_text, checked_key, header_texts
 from parti.feeds import Gap, Progress, Record, SourceError
@@ -17,7 +16,7 @@ from parti.feeds._hashes import KeyHash
 from parti.feeds._proofs import ProvingSource
 from parti.feeds._source import NotOpenError
 from parti.feeds._tasks import SharedCall
-from parti.nats._consumer import ConsumerLostError, Consumers, Pulls
+from parti.nats._consumer import ConsumerLostError, Consumers, Pulls, is_marker
 from parti.nats._dead_letters import SUBJECT_HEADER, HeaderLines, headers_for
 from parti.nats._layout import Layout, hash_in_subjects, stored_layout
 from parti.nats._positions import (
@@ -155,7 +154,7 @@ class NatsStream(ProvingSource):
                         deleted = ()  # Report deleted records only once for each pull request.
                         text = self._gap_text(holes[0], holes[-1])
                         yield Gap(await without_record(holes[-1]), text, tolerable=True)
-                    if is_record and not _is_marker(message):
+                    if is_record and not is_marker(message):
                         # For a record with headers, keep its sequence, by which a dead letter
                         # fetches the raw headers.
                         original = pulls.sequence if message.headers else None
@@ -372,8 +371,3 @@ def _encoded_bytes(headers: dict[str, str] | HeaderLines | None) -> int:
 def _deletions_of(state: Mapping[str, Any]) -> object:
     """Return a value that changes whenever the stream's list of deleted sequences does."""
     return state["first_seq"], state["first_ts"], state.get("num_deleted")
-
-
-def _is_marker(message: Msg) -> bool:
-    """Return whether the server wrote this message to mark that a subject's records expired."""
-    return not message.data and "Nats-Marker-Reason" in (message.headers or ())

@@ -125,3 +125,14 @@ def _check(text: str, tokens: list[str]) -> None:
             )
     if max(tokens.count(KEY), tokens.count(PARTITION)) != 1:
         raise ValueError(f"{text!r} needs one {KEY} or {PARTITION} or both, as in orders.{KEY}")
+
+
+def includes(wide: str, narrow: str) -> bool:
+    """Return whether one filter matches every subject that another matches."""
+    outer, inner = wide.split("."), narrow.split(".")
+    for one, other in zip(outer, inner, strict=False):
+        if one == ">":
+            return True
+        if other == ">" or one not in ("*", other):
+            return False
+    return len(outer) == len(inner)
