@@ -50,8 +50,8 @@ EDGES = [
         for x in (date.min, date(1582, 10, 10), date(2028, 2, 29), date(2030, 1, 31), date.max)
     ),
     *((number, {"number": Decimal(repr(number))}) for number in NUMBERS),
-    *((x, {}) for x in (math.inf, -math.inf, math.nan, None, [], {}, [1], "é" * 512 + "x")),
-    (random.Random(1).randbytes(40_000).hex(), {}),
+    *((x, {}) for x in (math.inf, -math.inf, math.nan, None, [], {}, [1])),
+    *((x, {"text": x}) for x in ["é" * 5_000, random.Random(1).randbytes(40_000).hex()]),
     (Decimal(DIGITS), {"text": DIGITS, "number": Decimal(DIGITS)}),
     (True, {"bool": True}),
     (False, {"bool": False}),
@@ -127,7 +127,7 @@ async def test_edge_and_random_values_arrive_by_a_commit_and_by_a_fill(url):
     odd = "&TimeZone=Asia/Tokyo&DateStyle=German&extra_float_digits=-3"
     writer = url if url.startswith("sqlite") else f"{url}{odd}&standard_conforming_strings=off"
     await command("table", writer, "K", "committed", *COLUMNS)
-    await execute(url, 'CREATE INDEX by_all ON committed ("text", "number", "time", key)')
+    await execute(url, 'CREATE INDEX by_all ON committed ("number", "time", key)')
     await save(store := store_at(writer), {str(n): data for n, (data, _) in enumerate(cases)})
     await store.close()
     await command("table", writer, "K", "filled", *COLUMNS)

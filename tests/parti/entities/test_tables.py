@@ -14,6 +14,7 @@ import parti
 from parti.entities._tables import manage
 from parti.entities._tables import postgres as postgres_tables
 from parti.entities._tables.definition import define
+from parti.entities.stores import StoreRefusedError
 from parti.entities.stores._columns import quoted
 from parti.entities.testing import Sandbox
 from tests.parti.entities.databases import on_both, on_postgres
@@ -125,7 +126,7 @@ async def test_an_interrupted_fill_shows_no_table_and_is_cleaned_up(box, url, mo
 @on_both
 async def test_a_plain_drop_fails_no_turn_and_a_foreign_table_is_left_alone(box, url):
     await accounts(url)
-    assert "--replace" in await accounts(url, exit_code=1)
+    assert "--replace" in await accounts(url, "due:time", exit_code=1)
     await execute(url, "DROP TABLE accounts")
     await box.entity(Account, "a").bill(2)
     await execute(url, "CREATE TABLE accounts (key text PRIMARY KEY, version int, owed int)")
@@ -161,13 +162,47 @@ async def test_a_view_in_sqlite_shows_the_replacement(box, url):
 @on_both
 async def test_a_replacement_prints_the_statements_of_the_indexes_that_it_drops(url):
     await accounts(url)
-    await execute(url, "CREATE UNIQUE INDEX by_owed ON accounts (owed)")
+    await execute(url, "CREATE INDEX by_owed ON accounts (owed)")
     notes, table = [], define("Account", "accounts", ["owed:number"])
     await manage.create_table(url, table, notes.append, replace=True)
     (statement,) = (note for note in notes if note.startswith("CREATE"))
     assert ("CONCURRENTLY" in statement) == url.startswith("postgres")
     await execute(url, statement)
     await execute(url, "DROP INDEX by_owed")
+
+
+@pytest.mark.slow
+@on_both
+async def test_a_unique_index_outlasts_every_repetition_and_replacement(box, url):
+    await accounts(url)
+    await execute(url, "CREATE UNIQUE INDEX by_owed ON accounts (owed)")
+    assert "by_owed" in await accounts(url, "due:time", "--replace", exit_code=1)
+    for options in ((), ("--replace",)):
+        await execute(url, "UPDATE accounts SET owed = NULL")
+        assert "1 set" in await accounts(url, *options)
+        assert await select(url, OWED) == [("a", 1)]
+    with pytest.raises(parti.HandlerFailed, match="owed"):
+        await box.entity(Account, "b").bill(1)
+
+
+@on_both
+@pytest.mark.parametrize("other", ["Log owed:number", "Account owed:text", "Account owed=x:number"])
+async def test_another_kind_type_or_field_is_no_repetition(url, other):
+    await accounts(url)
+    kind, column = other.split()
+    assert "--replace" in await command("table", url, kind, "accounts", column, exit_code=1)
+
+
+@on_postgres
+async def test_a_text_that_an_index_cannot_hold_fails_only_its_commit(url, store):
+    text = random.Random(1).randbytes(5_000).hex()
+    await command("table", url, "K", "ks", "note:text")
+    await execute(url, "CREATE INDEX ON ks USING hash (note); CREATE INDEX tree ON ks (note)")
+    with pytest.raises(StoreRefusedError, match="index"):
+        await save(store, {"a": {"note": text}})
+    await execute(url, "DROP INDEX tree")
+    await save(store, {"a": {"note": text}})
+    assert await select(url, "SELECT note FROM ks") == [(text,)]
 
 
 @on_postgres
@@ -189,7 +224,8 @@ async def test_a_drop_during_a_long_transaction_stops_no_turn(box, url, monkeypa
 @pytest.mark.parametrize("name", ["x\"'); --$$\\{0}%s? é", "new", "f", "Order", "excluded"])
 async def test_names_and_keys_stay_text(url, store, name):
     await save(store, {name: {name: name}, "b": {name: ""}, "c": {name: ""}}, name)
-    await command("table", url, name, name, f"{name}:text")
+    for _ in range(2):
+        await command("table", url, name, name, f"{name}:text")
     await save(store, {"b": {name: name}, "c": None}, name)
     rows = await select(url, f"SELECT key, {quoted(name)} FROM {quoted(name)}")
     assert dict(rows) == {name: name, "b": name}

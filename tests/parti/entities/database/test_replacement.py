@@ -55,15 +55,16 @@ ATTACHMENTS = [
         "policy p on table t",
     ),
     ("pg_index", "CREATE INDEX i ON accounts (owed)", REPORTED, "index i"),
+    ("pg_index", "CREATE UNIQUE INDEX i ON accounts (owed)", REFUSED, "index i"),
     ("pg_index", f"{ALTER} CLUSTER ON {{primary}}", REPORTED, "CLUSTER ON"),
-    ("pg_constraint", f"{ALTER} ADD CONSTRAINT c CHECK (owed > 0)", REPORTED, "constraint c"),
-    ("pg_constraint", f"{ALTER} ADD CONSTRAINT c UNIQUE (owed)", REPORTED, "constraint c"),
-    ("pg_constraint", f"{ALTER} ADD CONSTRAINT c EXCLUDE (owed WITH =)", REPORTED, "constraint c"),
+    ("pg_constraint", f"{ALTER} ADD CONSTRAINT c CHECK (owed > 0)", REFUSED, "constraint c"),
+    ("pg_constraint", f"{ALTER} ADD CONSTRAINT c UNIQUE (owed)", REFUSED, "constraint c"),
+    ("pg_constraint", f"{ALTER} ADD CONSTRAINT c EXCLUDE (owed WITH =)", REFUSED, "constraint c"),
     (
         "pg_constraint",
         f"""CREATE TABLE t (x text PRIMARY KEY); INSERT INTO t VALUES ('a'), ('b');
         {ALTER} ADD CONSTRAINT c FOREIGN KEY (tenant) REFERENCES t""",
-        REPORTED,
+        REFUSED,
         "constraint c",
     ),
     ("pg_constraint", "CREATE TABLE t (x text REFERENCES accounts)", REFUSED, "t_x_fkey"),
@@ -71,7 +72,7 @@ ATTACHMENTS = [
         "pg_trigger",
         """CREATE TRIGGER t BEFORE UPDATE ON accounts
         FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()""",
-        REPORTED,
+        REFUSED,
         "trigger t",
     ),
     ("pg_rewrite", "CREATE RULE r AS ON DELETE TO accounts DO ALSO NOTIFY x", REPORTED, "rule r"),
@@ -79,7 +80,7 @@ ATTACHMENTS = [
     ("pg_rewrite", "CREATE MATERIALIZED VIEW v AS TABLE accounts", REFUSED, "view v"),
     ("pg_attrdef", f"{ALTER} ALTER owed SET DEFAULT 1", REPORTED, "default value for column owed"),
     ("pg_attribute", f"{ALTER} ADD x int GENERATED ALWAYS AS (1) STORED", REPORTED, "column x"),
-    ("pg_attribute", f"{ALTER} ALTER owed SET NOT NULL", REPORTED, "NOT NULL on column owed"),
+    ("pg_attribute", f"{ALTER} ALTER owed SET NOT NULL", REFUSED, "NOT NULL on column owed"),
     ("pg_attribute", f"{ALTER} ALTER owed TYPE int", REPORTED, "owed with the type integer"),
     ("pg_attribute", f"{ALTER} ALTER owed TYPE numeric(9, 2)", REPORTED, "precision"),
     ("pg_attribute", f'{ALTER} ALTER tenant TYPE text COLLATE "C"', REPORTED, "collation"),
@@ -285,7 +286,7 @@ async def test_an_owner_who_is_no_superuser_replaces_a_table_with_forced_row_sec
 
 
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)
-async def test_the_indexes_and_triggers_of_sqlite_are_reported(url, store):
+async def test_sqlite_reports_an_index_and_refuses_a_trigger(url, store):
     await save(store, {"ann": {"owed": 1}})
     await manage.create_table(url, define("K", "accounts", COLUMNS), print)
     await execute(
@@ -293,6 +294,9 @@ async def test_the_indexes_and_triggers_of_sqlite_are_reported(url, store):
         """CREATE INDEX i ON accounts (owed);
         CREATE TRIGGER t AFTER DELETE ON Accounts BEGIN SELECT 1; END""",
     )
-    notes = []
-    await manage.create_table(url, define("K", "accounts", COLUMNS), notes.append, replace=True)
-    assert [x for x in notes if x.startswith("  ")] == ["  index i", "  trigger t"]
+    notes, table = [], define("K", "accounts", ["owed:number"])
+    with pytest.raises(ValueError, match="trigger t"):
+        await manage.create_table(url, table, notes.append, replace=True)
+    await execute(url, "DROP TRIGGER t")
+    await manage.create_table(url, table, notes.append, replace=True)
+    assert [x for x in notes if x.startswith("  ")] == ["  index i"]

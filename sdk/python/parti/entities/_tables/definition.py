@@ -28,11 +28,17 @@ class Table(NamedTuple):
     kind: str
     columns: Sequence[Column]
     id: str
+    in_place: bool = False  # it exists, and the fill only corrects its rows
 
     @property
     def draft(self) -> str:
         """Its name during the fill. It is unique, so no command fills the draft of another."""
         return draft_prefix(self.name) + self.id.removeprefix(ID_PREFIX)
+
+    @property
+    def filled(self) -> str:
+        """The name of the table that the fill writes."""
+        return self.name if self.in_place else self.draft
 
 
 class Database(Protocol):
@@ -50,6 +56,14 @@ class Database(Protocol):
         """Return whether any table, view or index has this name."""
         ...
 
+    async def matches(self, table: Table) -> bool:
+        """Return whether the existing table has this definition, and all of its columns."""
+        ...
+
+    async def guards(self, name: str) -> list[str]:
+        """Return descriptions of the unique indexes, constraints and triggers that users added."""
+        ...
+
     async def obstacles(self, table: Table) -> list[str]:
         """Return descriptions of what must be dropped before this table can replace the old one."""
         ...
@@ -65,7 +79,8 @@ class Database(Protocol):
     async def begin(self, table: Table, *, replace: bool = False) -> None:
         """Create the empty draft, which every later commit updates.
 
-        With `replace`, no role can read more of it than of the old table.
+        With `replace`, no role can read more of it than of the old table. A table that is filled in
+        place gets no draft, only today's rules for its values.
         """
         ...
 

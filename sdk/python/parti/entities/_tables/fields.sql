@@ -120,9 +120,8 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded THEN  -- damaged, or enc
     RETURN array_fill('o'::text, ARRAY[cardinality(names)]);
 END $$;
 
--- A longer text could fail its turn in an index, whose entries hold about 2,700 bytes.
 CREATE OR REPLACE FUNCTION parti_text(field text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
-    SELECT CASE WHEN field LIKE 's%' AND octet_length(field) <= 1025 THEN substr(field, 2) END $$;
+    SELECT CASE WHEN field LIKE 's%' THEN substr(field, 2) END $$;
 
 CREATE OR REPLACE FUNCTION parti_bool(field text) RETURNS bool LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE field WHEN 'btrue' THEN true WHEN 'bfalse' THEN false END $$;

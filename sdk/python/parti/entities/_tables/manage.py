@@ -21,24 +21,25 @@ Note = Callable[[str], None]  # receives progress and warnings
 async def create_table(
     url: str, table: Table, note: Note, *, replace: bool = False
 ) -> list[Counter[Status]]:
-    """Create and fill a table while workers run; return the statuses of each column's values."""
+    """Create and fill a table while workers run; return the statuses of each column's values.
+
+    An unchanged table is filled again in place, unless `replace` asks for a new one and that would
+    drop no guard.
+    """
     async with contextlib.aclosing(await _open(url, note)) as database:
         check_kind(table.kind, await database.kinds(), note)
-        reported = set[str]()
-        if exists := await _exists(database, table.name):
-            if not replace:
-                raise ValueError(f"the query table {table.name!r} exists: add --replace")
-            await _check_replacement(database, table, reported, note)
-        await _drop_drafts(database, table.name, note)
-        await database.begin(table, replace=exists)
-        try:
+        exists = await _exists(database, table.name)
+        is_same = exists and await database.matches(table)
+        if is_same and (not replace or await database.guards(table.name)):
+            note(f"The definition of {table.name} is unchanged, so only its rows are refreshed.")
+            await _drop_drafts(database, table.name, note)
+            await database.begin(table := table._replace(in_place=True))
             counts, versions = await _fill(database, table, note)
-            if exists:  # something may have been attached during the fill
-                await _check_replacement(database, table, reported, note)
-            await database.publish(table, replace=exists)
-        except BaseException:
-            note("The unfinished table slows turns down. Run the command again, or with --drop.")
-            raise
+        elif exists and not replace:
+            text = f"the query table {table.name!r} exists with another definition: add --replace"
+            raise ValueError(text)
+        else:
+            counts, versions = await _build(database, table, note, replace=exists)
         await _remove_unused(database, note)
         if len(versions) > 1:
             text = f"the table mixes {described_versions(versions)}, whose fields may differ"
@@ -54,6 +55,26 @@ async def drop_table(url: str, name: str, note: Note) -> bool:
             await database.drop(name)
         await _remove_unused(database, note)
         return exists or had_drafts
+
+
+async def _build(
+    database: Database, table: Table, note: Note, *, replace: bool
+) -> tuple[list[Counter[Status]], Counter[int]]:
+    """Fill a draft, and give it the table's name."""
+    reported = set[str]()
+    if replace:
+        await _check_replacement(database, table, reported, note)
+    await _drop_drafts(database, table.name, note)
+    await database.begin(table, replace=replace)
+    try:
+        filled = await _fill(database, table, note)
+        if replace:  # something may have been attached during the fill
+            await _check_replacement(database, table, reported, note)
+        await database.publish(table, replace=replace)
+    except BaseException:
+        note("The unfinished table slows turns down. Run the command again, or with --drop.")
+        raise
+    return filled
 
 
 async def _open(url: str, note: Note) -> Database:
@@ -81,6 +102,12 @@ async def _check_replacement(
     """Raise ValueError if a table cannot be replaced; report what else the replacement drops."""
     if obstacles := await database.obstacles(table):
         raise ValueError(f"cannot replace {table.name!r}: first drop {'; '.join(obstacles)}")
+    if guards := await database.guards(table.name):
+        raise ValueError(
+            f"cannot replace {table.name!r}, because turns would no longer be checked by "
+            f"{'; '.join(guards)}: create a table with another name and add them there, or drop "
+            "them first"
+        )
     for title, lines in (
         (f"The new {table.name} will not have:", [f"  {x}" for x in await database.lost(table)]),
         (

@@ -79,6 +79,13 @@ class PostgresTables:
     async def has(self, name: str) -> bool:
         return any(await self._column("SELECT to_regclass($1::text) NOTNULL", quoted(name)))
 
+    async def matches(self, table: Table) -> bool:
+        rows = await self._fetch(attached.DEFINITION, *_replacing(table), table.kind)
+        return any(body == self._body(table._replace(id=x), table.name) for x, body in rows)
+
+    async def guards(self, name: str) -> list[str]:
+        return await self._column(attached.GUARDS, quoted(name))
+
     async def obstacles(self, table: Table) -> list[str]:
         return await self._column(attached.OBSTACLES, *_replacing(table))
 
@@ -90,10 +97,13 @@ class PostgresTables:
         return [one.replace(" INDEX ", " INDEX CONCURRENTLY ", 1) for one in statements]
 
     async def begin(self, table: Table, *, replace: bool = False) -> None:
+        functions = SET_UP_LOCK + (resources.files(__package__) / "fields.sql").read_text()
+        if table.in_place:
+            await self._script(functions)
+            return
         declared = "".join(f", {quoted(x.name)} {_TYPES[x.type]}" for x in table.columns)
         kind = _literal(table.kind)
-        sql = f"""{SET_UP_LOCK}
-            {(resources.files(__package__) / "fields.sql").read_text()}
+        sql = f"""{functions}
             CREATE TABLE {table.draft} (key text COLLATE "C" CONSTRAINT {table.id} PRIMARY KEY,
                 version int NOT NULL {declared}) WITH (fillfactor = 80);
             {self._function(table, table.draft)}
@@ -164,10 +174,14 @@ class PostgresTables:
 
     def _function(self, table: Table, name: str) -> str:
         """Return the SQL that creates the trigger's function. Workers need no right for it."""
-        names = ["version", *(quoted(column.name) for column in table.columns)]
-        old, new = (", ".join(f"{row}.{x}" for x in names) for row in ("t", "excluded"))
+        return f"""CREATE OR REPLACE FUNCTION {table.id}() RETURNS trigger LANGUAGE plpgsql
+            SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET extra_float_digits = 1
+            AS {_literal(self._body(table, name))};"""
+
+    def _body(self, table: Table, name: str) -> str:
+        names = _names(table)
         target = f"{self._schema}.{quoted(name)} AS t"
-        body = f"""DECLARE f text[]; BEGIN
+        return f"""DECLARE f text[]; BEGIN
             IF to_regclass(quote_ident(tg_table_schema) || '.{table.id}') ISNULL THEN
                 RETURN NULL;
             ELSIF tg_op = 'DELETE' THEN
@@ -175,14 +189,10 @@ class PostgresTables:
             ELSE
                 f := {self._fields(table)};
                 INSERT INTO {target} (key, {", ".join(names)}) VALUES ({self._values(table)})
-                ON CONFLICT (key) DO UPDATE SET ({", ".join(names)}) = ({new})
-                WHERE ({old}) IS DISTINCT FROM ({new});
+                {_on_conflict(table)};
             END IF;
             RETURN NULL;
         END"""
-        return f"""CREATE OR REPLACE FUNCTION {table.id}() RETURNS trigger LANGUAGE plpgsql
-            SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET extra_float_digits = 1
-            AS {_literal(body)};"""
 
     def _copy(self, table: Table, locking: str) -> str:
         """Return the statement that copies entities, and returns keys, versions and statuses."""
@@ -193,12 +203,14 @@ class PostgresTables:
                 WHEN f[{n}] = '0' THEN 'null' ELSE 'other' END"""
             for n in numbers
         )
+        conflict = _on_conflict(table) if table.in_place else "ON CONFLICT DO NOTHING"
         return f"""WITH page AS MATERIALIZED (
                 SELECT key, version, {self._fields(table)} AS f FROM unnest($2::text[]) AS k,
                 LATERAL (SELECT * FROM parti_entity WHERE kind = $1 AND key = k
                     FOR SHARE {locking}) AS new),
             typed (f, {names}) AS (SELECT f, {self._values(table)} FROM page AS new),
-            copied AS (INSERT INTO {table.draft} SELECT {names} FROM typed ON CONFLICT DO NOTHING)
+            copied AS (INSERT INTO {quoted(table.filled)} AS t (key, {", ".join(_names(table))})
+                SELECT {names} FROM typed {conflict})
             SELECT key, version, {statuses} FROM typed"""
 
     def _fields(self, table: Table) -> str:
@@ -241,6 +253,18 @@ class PostgresTables:
             raise PermissionError(f"{error}: use the role that owns parti's tables") from None
         await self._connection.execute("ROLLBACK" if result is None else "COMMIT")
         return result
+
+
+def _names(table: Table) -> list[str]:
+    return ["version", *(quoted(column.name) for column in table.columns)]
+
+
+def _on_conflict(table: Table) -> str:
+    """Return the clause that updates the row of a table named `t`, if it differs."""
+    names = _names(table)
+    old, new = (", ".join(f"{row}.{x}" for x in names) for row in ("t", "excluded"))
+    return f"""ON CONFLICT (key) DO UPDATE SET ({", ".join(names)}) = ({new})
+                WHERE ({old}) IS DISTINCT FROM ({new})"""
 
 
 def _replacing(table: Table) -> tuple[str, list[str], list[str]]:

@@ -2,8 +2,9 @@
 
 Everything is in one of three groups. Whatever decides about access is carried over: the owner,
 grants, row security and policies. Whatever would prevent the drop, or could not be carried over
-without widening access, is an obstacle. The rest is lost, and reported. The last two groups begin
-with `pg_depend`, so they also cover the kinds of objects that a later PostgreSQL adds.
+without widening access, is an obstacle. The rest would be lost: a guard prevents the replacement,
+and anything else is reported. The last two groups begin with `pg_depend`, so they also cover the
+kinds of objects that a later PostgreSQL adds.
 
 In the queries, `$1` is the old table's quoted name. `$2` and `$3` are the names and types of the
 new table's columns.
@@ -81,6 +82,28 @@ LATERAL (VALUES
         attstorage <> typstorage OR to_jsonb(f) ->> 'attcompression' <> '')
     ) AS settings (setting, is_set) WHERE is_set
 ORDER BY 1"""
+
+# What can reject a turn or act on it. A constraint's own index and triggers are not listed again.
+GUARDS: Final = """
+SELECT pg_describe_object('pg_constraint'::regclass, oid, 0) FROM pg_constraint
+WHERE conrelid = $1::text::regclass AND contype NOT IN ('p', 'n')
+UNION SELECT pg_describe_object('pg_class'::regclass, indexrelid, 0) FROM pg_index
+WHERE indrelid = $1::text::regclass AND indisunique AND NOT EXISTS (
+    SELECT FROM pg_constraint WHERE (conrelid, conindid) = (indrelid, indexrelid))
+UNION SELECT pg_describe_object('pg_trigger'::regclass, oid, 0) FROM pg_trigger
+WHERE tgrelid = $1::text::regclass AND NOT tgisinternal
+UNION SELECT format('NOT NULL on column %I', attname) FROM pg_attribute
+WHERE attrelid = $1::text::regclass AND attnum > 0 AND attnotnull
+    AND attname NOT IN ('key', 'version')
+ORDER BY 1"""
+
+# The id and the function of a table that follows the kind `$4` and has all the new one's columns.
+DEFINITION: Final = f"""{_OLD}
+SELECT conname, prosrc FROM old JOIN pg_constraint ON conrelid = old.oid AND contype = 'p'
+JOIN pg_trigger t ON (tgrelid, tgname) = ('parti_entity'::regclass, conname)
+JOIN pg_proc p ON p.oid = tgfoid
+WHERE (SELECT count(*) FROM fields WHERE is_kept) = cardinality($2) AND strpos(
+    pg_get_triggerdef(t.oid), format('(new.kind = ''%s''::', replace($4, '''', ''''''))) > 0"""
 
 INDEXES: Final = """SELECT pg_get_indexdef(indexrelid) FROM pg_index
 WHERE indrelid = $1::text::regclass AND NOT indisprimary ORDER BY 1"""

@@ -35,6 +35,10 @@ WHERE type = 'index' AND tbl_name = ? AND sql NOTNULL ORDER BY name"""
 _ATTACHED: Final = """SELECT type || ' ' || name FROM sqlite_master
 WHERE type <> 'table' AND tbl_name = ? COLLATE NOCASE AND sql NOTNULL
 AND name NOT IN (SELECT id FROM parti_query_table) ORDER BY 1"""
+_GUARDS: Final = """
+SELECT 'index ' || name FROM pragma_index_list(?1) WHERE "unique" AND origin <> 'pk'
+UNION SELECT 'trigger ' || name FROM sqlite_master WHERE type = 'trigger'
+AND tbl_name = ?1 COLLATE NOCASE AND name NOT IN (SELECT id FROM parti_query_table) ORDER BY 1"""
 _PAGE: Final = f"""SELECT key, version, data FROM parti_entity WHERE kind = ? AND key > ?
 ORDER BY key LIMIT {PAGE_ROWS}"""
 
@@ -63,6 +67,15 @@ class SqliteTables:
         query = "SELECT 1 FROM sqlite_master WHERE name = ? COLLATE NOCASE"
         return any(await self._column(query, name))
 
+    async def matches(self, table: Table) -> bool:
+        query = f"SELECT 1 FROM ({TABLES}) WHERE (tbl_name, kind, columns) = (?, ?, ?)"
+        is_same = any(await self._column(query, table.name, table.kind, json.dumps(table.columns)))
+        names = await self._column("SELECT name FROM pragma_table_info(?)", table.name)
+        return is_same and {"key", "version", *(x.name for x in table.columns)} <= set(names)
+
+    async def guards(self, name: str) -> list[str]:
+        return await self._column(_GUARDS, name)
+
     async def obstacles(self, table: Table) -> list[str]:  # noqa: ARG002 - the interface
         return []  # a view finds its table by name
 
@@ -73,6 +86,8 @@ class SqliteTables:
         return await self._column(_INDEXES, name)
 
     async def begin(self, table: Table, *, replace: bool = False) -> None:  # noqa: ARG002
+        if table.in_place:
+            return
         declared = "".join(f", {quoted(x.name)} {_TYPES[x.type]}" for x in table.columns)
         kind, columns = _literal(table.kind), _literal(json.dumps(table.columns))
         # The update changes nothing, but the store sees from the number of changes that it ran.
@@ -93,7 +108,7 @@ class SqliteTables:
     async def fill(self, table: Table, after: str) -> tuple[str | None, list[Copied]]:
         def copy(database: Any) -> tuple[str | None, list[Copied]]:
             rows = database.execute(_PAGE, (table.kind, after)).fetchall()
-            copied = copy_rows(database, table.draft, table.columns, rows)
+            copied = copy_rows(database, table.filled, table.columns, rows)
             return rows[-1][0] if rows else None, copied
 
         began_s = time.monotonic()

@@ -79,10 +79,7 @@ def _read(saved: Any, wanted: str) -> tuple[object, Status]:
 
 
 def _text(value: object) -> str | None:
-    if type(value) is not str:
-        return None
-    text = _NOT_TEXT.sub("\ufffd", value)
-    return text if len(text.encode()) <= COLUMN_BYTES_MAX else None
+    return _NOT_TEXT.sub("\ufffd", value) if type(value) is str else None
 
 
 def _number(value: object) -> float | None:
