@@ -15,7 +15,8 @@ from parti.entities.stores import Fence, Saved, Write, _postgres_pool, store_at
 from parti.entities.stores._postgres_session import Session
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Log
-from tests.parti.entities.tapped import execute
+from tests.parti.entities.table_helpers import save
+from tests.parti.entities.tapped import execute, select
 from tests.support.postgres import running_postgres
 from tests.support.waiting import until
 
@@ -253,15 +254,17 @@ async def test_turns_wait_while_every_commit_times_out(postgres):
         assert await turn == 2
 
 
-@pytest.mark.parametrize(("setting", "warnings"), [("off", 1), ("local", 0), ("on", 0)])
-async def test_a_server_that_answers_before_its_disk_is_warned_of_once(
-    postgres, caplog, setting, warnings
-):
-    store = store_at(f"{postgres.fresh_url()}&synchronous_commit={setting}")
-    for _ in range(2):
-        await store.identity("c")
-        await store.close()
-    assert caplog.text.count("synchronous_commit=off") == warnings
+@pytest.mark.parametrize(("setting", "used"), [("off", "on"), ("local", "local"), ("on", "on")])
+async def test_a_commit_waits_for_the_disk_whatever_the_server_prefers(postgres, setting, used):
+    url = postgres.fresh_url()
+    store = store_at(f"{url}&synchronous_commit={setting}")
+    await store.identity("c")
+    await execute(
+        url, "ALTER TABLE parti_entity ADD used text DEFAULT current_setting('synchronous_commit')"
+    )
+    await save(store, {"a": b"x"})
+    await store.close()
+    assert await select(url, "SELECT used FROM parti_entity") == [(used,)]
 
 
 async def test_a_key_that_the_database_cannot_read_fails_alone_and_at_once(postgres):
