@@ -416,3 +416,15 @@ async def test_the_examples_of_the_items_page_run(sidecar: FakeSidecar, tmp_path
     finally:
         serving.kill()
         await serving.communicate()
+
+
+@pytest.mark.parametrize("value", ['{"data": "gold"', "gold", "null"])
+async def test_an_item_with_an_unreadable_value_fails_until_it_is_added_again(
+    app: App, eventually: Eventually, caplog, value
+) -> None:
+    await app.client.kv.put("parti/items/tenants/a", value)
+    await app.client.kv.put("parti/items/tenants/empty", "")
+    await eventually(lambda: "no JSON object" in caplog.text and "empty" in app.running)
+    assert "a" not in app.running
+    await app.items.add("a")
+    await eventually(lambda: "a" in app.running)

@@ -100,14 +100,18 @@ def value_of(item: ItemSpec) -> bytes:
     return value
 
 
+def fields_of(value: bytes) -> dict[str, Any] | None:
+    """Return the fields of a stored item, or None if it is neither empty nor a JSON object."""
+    try:
+        fields = {} if value in (_PLAIN, b"") else json.loads(value.decode())
+    except (ValueError, RecursionError):
+        return None
+    return fields if isinstance(fields, dict) else None
+
+
 def read_item(name: bytes, value: bytes) -> ItemSpec:
     """Decode a stored item. Any client can write the key, so invalid fields get their defaults."""
-    try:
-        fields = None if value == _PLAIN else json.loads(value.decode())
-    except (ValueError, RecursionError):
-        fields = None
-    if not isinstance(fields, dict):
-        fields = {}
+    fields = fields_of(value) or {}
     weight = fields.get("weight")
     if type(weight) is not int or not 1 <= weight <= WEIGHT_MAX:
         weight = 1

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"maps"
 	"sync"
@@ -79,6 +80,7 @@ type runningItem struct {
 	// Only the goroutine that checks the item uses these. created is 0 while nothing has started.
 	created uint64
 	data    []byte
+	valid   bool
 	stop    func(cause error)
 }
 
@@ -225,11 +227,13 @@ func (n *itemNames) reconcile(s *share, name string, item *runningItem) (stopped
 		return false
 	}
 	data := decodeItem(name, entry.Value).Data
+	var fields map[string]json.RawMessage
+	valid := len(entry.Value) == 0 || json.Unmarshal(entry.Value, &fields) == nil && fields != nil
 	if item.created != 0 {
 		switch {
 		case !entry.Found || entry.Created != item.created:
 			item.stop(ErrItemRemoved)
-		case !bytes.Equal(data, item.data):
+		case !bytes.Equal(data, item.data) || valid != item.valid:
 			item.stop(ErrItemChanged)
 		default:
 			return false // a new weight does not restart it
@@ -242,12 +246,9 @@ func (n *itemNames) reconcile(s *share, name string, item *runningItem) (stopped
 	}
 	from := s.source("an item")
 	from.set, from.item, from.failing = n.set, name, &n.failing
-	if len(entry.Value) > 0 && json.Unmarshal(entry.Value, new(struct{})) != nil {
-		s.Logger.Warn("parti: an item starts without data, because its stored value is no JSON object", from.with()...)
-	}
 	ctx, cancel := context.WithCancelCause(s.serving)
 	done := make(chan struct{})
-	item.created, item.data = entry.Created, data
+	item.created, item.data, item.valid = entry.Created, data, valid
 	item.stop = func(cause error) {
 		cancel(cause)
 		select {
@@ -260,6 +261,9 @@ func (n *itemNames) reconcile(s *share, name string, item *runningItem) (stopped
 		defer cancel(nil)
 		defer n.failing.forget(name)
 		s.whileHeld(ctx, from, func(ctx context.Context) error {
+			if !valid { // it would run without its data
+				return errors.New("the item's stored value is no JSON object: add the item again")
+			}
 			s.Monitor.items.Add(1)
 			defer s.Monitor.items.Add(-1)
 			return n.run(context.WithValue(ctx, setKey{}, n), Item{name, bytes.Clone(data), s.partition, int64(s.number), s.grant})

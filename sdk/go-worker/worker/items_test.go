@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -141,4 +142,26 @@ func TestAnItemReachesItsPartitionAndTheMonitorCountsBoth(t *testing.T) {
 	equal(t, w.Monitor.Stats(), worker.Stats{Attached: true, LeaseHeld: true, Partitions: 2, Items: 1, Attachments: 1, Succeeded: 1})
 	check(t, s.Stop())
 	equal(t, w.Monitor.Stats(), worker.Stats{Attachments: 1, Succeeded: 1, WorkFailures: 1, Panics: 1})
+}
+
+type refusals chan<- string
+
+func (r refusals) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "no JSON object") {
+		r <- "refused"
+	}
+	return len(line), nil
+}
+
+func TestAnItemWithAnUnreadableValueFailsUntilItIsAddedAgain(t *testing.T) {
+	seen, refused := newEvents(), make(chan string, 99)
+	w := eachTenant(func(_ context.Context, item worker.Item) error { seen.add("start %s", item.Name); return nil })
+	w.Logger = slog.New(slog.NewTextHandler(refusals(refused), nil))
+	tenants := serve(t, 1, w).Client.Items("tenants")
+	check(t, tenants.PutValue(t.Context(), "a", `{"data": "gold"`))
+	equal(t, receive(t, refused), "refused")
+	check(t, tenants.PutValue(t.Context(), "empty", ""))
+	seen.expect(t, "start empty")
+	check(t, tenants.Add(t.Context(), worker.ItemSpec{Name: "a"}))
+	seen.expect(t, "start a")
 }

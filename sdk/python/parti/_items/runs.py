@@ -71,9 +71,18 @@ class Job:
 class Run:
     """The task that runs one version of one item under one epoch."""
 
-    __slots__ = ("_again", "_backoff", "_item", "_job", "_may_run", "task", "version")
+    __slots__ = ("_again", "_backoff", "_is_valid", "_item", "_job", "_may_run", "task", "version")
 
-    def __init__(self, job: Job, item: Item, version: object, may_run: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        job: Job,
+        item: Item,
+        version: object,
+        may_run: Callable[[], bool],
+        *,
+        is_valid: bool = True,
+    ) -> None:
+        self._is_valid = is_valid
         self.version = version
         self._job = job
         self._item = item
@@ -137,6 +146,10 @@ class Run:
 
     async def _call(self) -> bool:
         """Call the item's function; return False if it raised."""
+        if not self._is_valid:  # it would run without its data
+            text = "the item's stored value is no JSON object: add the item again"
+            self._job.failed(self._item, ValueError(text))
+            return False
         began_ms = boottime_ms()
         try:
             await self._job.function(self._item)

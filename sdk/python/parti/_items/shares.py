@@ -17,7 +17,7 @@ from parti import _limits as limits
 from parti._items.runs import Item, Job, Run
 from parti._kv.values import Entry
 from parti._serving.owned_partition import OwnedPartition
-from parti_common.formats.items import read_item
+from parti_common.formats.items import fields_of, read_item
 
 Read = Callable[[Sequence[bytes]], Awaitable[list[Entry | None]]]
 
@@ -64,11 +64,13 @@ class Share:
                 await asyncio.wait([run.task for run in self._runs.values()])
 
     def _settle(self, name: bytes, entry: Entry | None) -> None:
-        item, version = None, None
+        item, version, is_valid = None, None, True
         if entry is not None:
             spec = read_item(name, entry.value)
             item = Item(spec.name, self._owned.partition, self._owned.epoch, spec.data)
-            version = entry.created, repr(spec.data)  # a weight change does not restart the item
+            is_valid = spec.data is not None or fields_of(entry.value) is not None
+            # A weight change does not restart the item.
+            version = entry.created, repr(spec.data), is_valid
         if (run := self._runs.get(name)) is not None:
             if run.version == version:
                 if run.interrupted:
@@ -80,7 +82,8 @@ class Share:
                 return
             del self._runs[name]
         if item is not None:
-            run = self._runs[name] = Run(self._job, item, version, self._owned.may_run)
+            run = Run(self._job, item, version, self._owned.may_run, is_valid=is_valid)
+            self._runs[name] = run
             run.task.add_done_callback(functools.partial(self._ended, name, run))
 
     def _ended(self, name: bytes, run: Run, task: asyncio.Task[None]) -> None:
