@@ -220,6 +220,7 @@ async def test_a_delete_marker_is_no_record(rig):
     await rig.until("ended", 1)
     config = (await rig.nats.call("STREAM.INFO", "S"))["config"]
     marking = {"max_age": 10**9, "allow_msg_ttl": True, "subject_delete_marker_ttl": 600 * 10**9}
+    marking["duplicate_window"] = 10**9
     await rig.nats.call("STREAM.UPDATE", "S", config | marking)
     await eventually(has_marker, "the record has expired")
     await rig.nats.call("STREAM.UPDATE", "S", config | marking | {"max_age": 0})
