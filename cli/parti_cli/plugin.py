@@ -269,16 +269,18 @@ def split(kubectl: Kubectl, name: str, partitions: int, *, force: bool, yes: boo
     type=HomePath(path_type=Path, dir_okay=False),
     help="Where to write it; default: parti-report-NAME.zip.",
 )
+@click.option("--app-logs", is_flag=True, help="Add the logs of the application's containers.")
 @kubectl_options
-def report(kubectl: Kubectl, name: str, path: Path | None) -> None:
+def report(kubectl: Kubectl, name: str, path: Path | None, *, app_logs: bool) -> None:
     """Collect diagnostics of NAME in a zip file: objects, events, logs and members.
 
-    The report includes the pods' environment variables, the applications' logs and, if you may read
-    it, the operator's log. It contains no payloads and no Secrets.
+    The report has the logs of parti's containers and, if you may read it, the operator's log. It
+    contains no payloads, no Secrets, and no values of variables, arguments or other tools'
+    annotations. Only you can read the file.
     """
     target = path or Path(f"parti-report-{name}.zip")
     try:
-        missing = write_report(kubectl, name, target)
+        missing = write_report(kubectl, name, target, app_logs=app_logs)
     except OSError as error:
         raise CliError(f"cannot write the report: {error}") from error
     output.note(f"wrote {target}" + (f"; missing: {', '.join(missing)}" if missing else ""))

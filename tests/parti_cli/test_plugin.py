@@ -234,22 +234,61 @@ def test_wrong_arguments_of_the_command_are_exit_code_2(run: Run) -> None:
 def test_a_report_holds_the_available_files_and_names_the_missing_ones(
     run: Run, kubectl: Kubectl, tmp_path: Path
 ) -> None:
-    (kubectl.folder / f"{PARTI_CLUSTERS}.yaml").write_text("kind: PartiCluster")
     (kubectl.folder / "events.yaml").write_text("")
     kubectl.answer("operators", {"items": [pod("parti-operator-x", ready=True)]})
     target = tmp_path / "report.zip"
-    result = run("report", "orders", "--file", str(target))
+    result = run("report", "orders", "--app-logs", "--file", str(target))
     assert result.exit_code == 0, result.output
     assert "objects.yaml" in result.stderr
     with zipfile.ZipFile(target) as archive:
         names = set(archive.namelist())
         admin = json.loads(archive.read("admin.json"))
-        assert archive.read("particluster.yaml").decode().strip() == "kind: PartiCluster"
+        assert b"name: orders" in archive.read("particluster.yaml")
     assert {"logs/orders-0/app.log", "logs/orders-0/app.before.log", "events.txt.failed"} <= names
     assert len(admin["members"]["members"]) == 3
     assert "operator/parti-operator-x/app.log" in names
     [asked] = [call for call in kubectl.calls if "parti-operator-x" in call and "app" in call][:1]
     assert "--namespace=parti-system" in asked
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("existed", [False, True])
+def test_a_report_is_private_and_lacks_values_and_the_applications_logs(
+    run: Run, kubectl: Kubectl, tmp_path: Path, *, existed: bool
+) -> None:
+    row = {"name": "TOKEN", "value": "hunter2"}
+    reference = {"name": "KEY", "valueFrom": {"secretKeyRef": {"name": "keys", "key": "stripe"}}}
+    app = {
+        "image": "shop:1",
+        "env": [row, reference],
+        "command": ["serve", "--token=hunter2"],
+        "args": ["hunter2"],
+        "readinessProbe": {"httpGet": {"httpHeaders": [row]}},
+        "lifecycle": {"preStop": {"exec": {"command": ["curl", "hunter2"]}}},
+    }
+    metadata = {"annotations": {"example.com/manifest": "hunter2", "parti.dev/mesh": "istio"}}
+    spec = {"sidecar": {"env": [row]}, "template": {"spec": {"initContainers": [app]}}}
+    kubectl.answer(PARTI_CLUSTERS, {"metadata": metadata, "spec": spec})
+    ended = {"name": "app", "lastState": {"terminated": {"message": "hunter2"}}}
+    status = {"containerStatuses": [ended], "initContainerStatuses": [{"name": "parti-sidecar"}]}
+    member = {"metadata": {"name": "orders-0"}, "spec": {"containers": [app]}, "status": status}
+    config_maps = [
+        {"kind": "ConfigMap", "metadata": {"labels": {MANAGED_BY_LABEL: by}}, "data": {"a": text}}
+        for by, text in ((OPERATOR, "drain_ms"), ("Helm", "hunter2"))
+    ]
+    kubectl.answer("pods", {"items": [member]})
+    kinds = "statefulsets,services,poddisruptionbudgets,configmaps,persistentvolumeclaims,pods"
+    kubectl.answer(kinds, {"items": [member, *config_maps]})
+    target = tmp_path / "report.zip"
+    if existed:
+        target.touch(0o644)
+    assert run("report", "orders", "--file", str(target)).exit_code == 0
+    with zipfile.ZipFile(target) as archive:
+        text = b"".join(map(archive.read, archive.namelist())).decode()
+        logs = [name for name in archive.namelist() if name.startswith("logs/")]
+    assert "hunter2" not in text
+    assert all(kept in text for kept in ("TOKEN", "stripe", "shop:1", "istio", "drain_ms"))
+    assert (logs, target.stat().st_mode & 0o777) == (["logs/orders-0/parti-sidecar.log"], 0o600)
 
 
 @pytest.mark.slow
@@ -294,7 +333,7 @@ def test_a_report_accepts_logs_that_are_not_utf_8(
     run: Run, kubectl: Kubectl, tmp_path: Path
 ) -> None:
     (kubectl.folder / "log").write_bytes(b"caf\xe9")
-    assert run("report", "orders", "--file", str(tmp_path / "x.zip")).exit_code == 0
+    assert run("report", "orders", "--app-logs", "--file", str(tmp_path / "x.zip")).exit_code == 0
     with zipfile.ZipFile(tmp_path / "x.zip") as archive:
         assert archive.read("logs/orders-0/app.log").endswith(rb"caf\xe9")
 
