@@ -5,6 +5,7 @@ A part is refused if the cluster would not start with it. Otherwise the user get
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final
 
 from parti_cli.convert.draft import Draft
@@ -41,6 +42,7 @@ def name_obstacles(draft: Draft, source: Source) -> None:
     _check_reserved(draft)
     _check_volumes(draft, source)
     _check_quantities(draft)
+    _check_repeats(draft)
     _check_network(draft)
     _check_mesh(draft, source)
     for field in ("hostname", "subdomain"):
@@ -139,6 +141,35 @@ def _check_quantities(draft: Draft) -> None:
                         f"The container {container['name']} has `{name}: {value}` in its {field}, "
                         "which Kubernetes rejects. Write a quantity such as 500m, 1G or 1Gi."
                     )
+
+
+def _check_repeats(draft: Draft) -> None:
+    """Refuse what `kubectl apply` accepts, but the operator's server-side apply does not."""
+    keep_one, pod = "Keep one entry.", draft.pod
+    entries = [
+        ("The pod", f"the hostAliases of {each['ip']}", "Put all its hostnames into one entry.")
+        for each in pod.get("hostAliases", ())
+    ]
+    entries += [
+        ("The pod", f"the imagePullSecret {each.get('name', '')}", keep_one)
+        for each in pod.get("imagePullSecrets", ())
+    ]
+    for container in draft.containers:
+        subject = f"The container {container['name']}"
+        entries += [
+            (subject, f"the variable {each['name']}", "Keep the last entry, which is in effect.")
+            for each in container.get("env", ())
+        ]
+        entries += [
+            (subject, f"port {each['containerPort']}/{each.get('protocol') or 'TCP'}", keep_one)
+            for each in container.get("ports", ())
+        ]
+    for (subject, entry, remedy), count in Counter(entries).items():
+        if count > 1:
+            draft.refusals.append(
+                f"{subject} repeats {entry}, which the operator's server-side apply rejects. "
+                f"{remedy}"
+            )
 
 
 def _check_network(draft: Draft) -> None:

@@ -85,10 +85,16 @@ class _Volume(TypedDict, total=False):
     persistentVolumeClaim: _Claim
 
 
+class _HostAlias(TypedDict):
+    ip: str
+
+
 class _Pod(TypedDict, total=False):
     containers: Required[Annotated[list[_Container], msgspec.Meta(min_length=1)]]
     initContainers: list[_Container]
     volumes: list[_Volume]
+    hostAliases: list[_HostAlias]
+    imagePullSecrets: list[_Texts]
     securityContext: dict[str, Any]
     affinity: dict[str, dict[str, Any]]
     serviceAccount: str

@@ -532,6 +532,10 @@ SECURE = {"httpGet": {"port": 8080, "scheme": "HTTPS"}}
         ([paced(3, "half")], "'half'", "a percentage"),
         ([deployment("2048")], "name 2048", "--name"),
         ([deployment("a" * 53)], "a" * 53, "--name"),
+        ([deployment(containers=[app(env=[{"name": "A"}] * 2)])], "the variable A", "the last"),
+        ([deployment(initContainers=[app(name="b", ports=TWO_PORTS * 2)])], "9090/TCP", "one"),
+        ([deployment(hostAliases=[{"ip": "192.0.2.7"}] * 2)], "192.0.2.7", "one entry"),
+        ([deployment(imagePullSecrets=[{"name": "pull"}] * 2)], "imagePullSecret pull", "one"),
     ],
 )
 def test_what_would_not_work_is_refused_with_its_remedy(objects, cause, remedy):
@@ -548,6 +552,12 @@ def test_another_kind_of_workload_is_refused_with_a_remedy(kind, others):
     assert result.exit_code == 1
     assert f"{kind} orders" in result.stderr
     assert "`kind: Deployment`" in result.stderr
+
+
+def test_another_protocol_or_another_container_is_no_repeat():
+    env, ports = [{"name": "A"}], [{"containerPort": 8080, "protocol": p} for p in ("TCP", "UDP")]
+    containers = [app(env=env, ports=ports), app(name="other", env=env, ports=[])]
+    assert run([deployment(containers=containers)]).exit_code == 0
 
 
 def test_the_finalizers_of_the_pods_are_named():
