@@ -104,6 +104,7 @@ TLS_VARIABLE: Final = "PARTI_TLS_DIR"
 BACKUP_VOLUME: Final = f"{VOLUME_PREFIX}backups"
 BACKUP_MOUNT: Final = "/backups"
 RESTORE_VARIABLE: Final = "PARTI_RESTORE"
+RESTORE_CHECK_VARIABLE: Final = "PARTI_RESTORE_CHECK"
 RESTORE_OPTIONAL_VARIABLE: Final = "PARTI_RESTORE_OPTIONAL"
 UPLOADED_BACKUP: Final = "uploaded.backup"  # the file that `kubectl parti restore` writes
 

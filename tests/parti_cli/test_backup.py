@@ -193,17 +193,16 @@ def test_another_clusters_backup_of_the_same_second_is_not_replaced(
 
 
 @pytest.mark.parametrize(
-    ("files", "displaced", "refused"),
+    ("files", "displaced"),
     [
-        ([backup_of("lost", 2020), backup_of("new", 2021, keys=0)], 0, True),
-        ([backup_of("lost", 2020), backup_of("new", 2021, keys=3)], 0, False),
-        ([backup_of("lost", 2020), backup_of("new", 2021, keys=0, restored=True)], None, False),
+        ([backup_of("lost", 2020), backup_of("new", 2021, keys=0)], 0),
+        ([backup_of("lost", 2020), backup_of("new", 2021, keys=3)], 0),
+        ([backup_of("lost", 2020), backup_of("new", 2021, keys=0, restored=True)], None),
         (
             [backup_of("a", 2020), backup_of("b", 2021, keys=0), backup_of("c", 2022, keys=0)],
             0,
-            True,
         ),
-        ([backup_of("live", 2021), backup_of("drill", 2022, revision=16 * 10**14)], 0, False),
+        ([backup_of("live", 2021), backup_of("drill", 2022, revision=16 * 10**14)], 0),
     ],
     ids=["recreated empty", "recreated", "restored", "recreated twice", "second restore"],
 )
@@ -212,16 +211,13 @@ def test_a_newest_backup_that_does_not_continue_another_cluster_is_reported(
     tmp_path: Path,
     files: list[tuple[str, bytes]],
     displaced: int | None,
-    *,
-    refused: bool,
 ) -> None:
     names = fill(tmp_path, *files)
     shown = run("backup", "show", str(tmp_path))
     assert (shown.exit_code, names[-1] in shown.stdout) == (0, True)
     assert not shown.stderr if displaced is None else names[displaced] in shown.stderr
-    assert locations.read(str(tmp_path)).loses_keys == refused
     assert not run("backup", "show", str(tmp_path / names[-1])).stderr
-    if refused:
+    if displaced is not None:
         up = run("dev", "up", "--dir", str(tmp_path / "dev"), "--restore", str(tmp_path))
         assert (up.exit_code, names[0] in up.stderr) == (1, True)
 

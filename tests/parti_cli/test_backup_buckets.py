@@ -19,6 +19,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
+from parti_cli.commands import backup as command
 from parti_common.backups import locations
 from parti_common.formats.backups import BackupError, encode_backup
 from tests.parti_cli.sample_backups import FILE, NAME, SUMMARY, SavingCluster, backup_of
@@ -36,6 +37,11 @@ def cluster():
 @pytest.fixture(autouse=True)
 def _static_credentials(monkeypatch):
     point_clients_at(CLOSED, monkeypatch)
+
+
+@pytest.fixture
+def impatient(monkeypatch):
+    monkeypatch.setattr(command, "LISTED_WITHIN_S", 0)
 
 
 @pytest.fixture(scope="module")
@@ -266,6 +272,7 @@ class Strict(BaseHTTPRequestHandler):
     """An S3 bucket without bulk deletion, whose rules a test sets in a subclass."""
 
     objects: dict
+    denial = "AccessDenied"  # the code of a 403
     forbidden = ()  # names that cannot be read, and prefixes that cannot be listed
     checksum = False  # whether an upload must have one, or must not
     listings = iter(())  # the statuses of the next listings, which have no rows
@@ -282,7 +289,7 @@ class Strict(BaseHTTPRequestHandler):
         url = urlsplit(self.path)
         name, prefix = url.path[len("/bucket/") :], dict(parse_qsl(url.query)).get("prefix", "")
         if (name or prefix) in self.forbidden:
-            self.reply(403)
+            self.reply(403, f"<Error><Code>{self.denial}</Code></Error>".encode())
         elif name:
             self.reply(200 if name in self.objects else 404, self.objects.get(name, b""))
         elif status := next(self.listings, None):
@@ -329,20 +336,20 @@ def test_a_backup_is_saved_and_pruned_as_the_provider_demands(run, monkeypatch, 
 
 
 @pytest.mark.parametrize(
-    ("newest", "warned", "refused"),
+    ("newest", "refused"),
     [
-        (backup_of("new", 2021, keys=0, revision=10**9), True, True),
-        (backup_of("new", 2021, keys=1), True, True),
-        (backup_of("new", 2021, keys=9_000), True, False),
-        (backup_of("new", 2021, keys=0, restored=True), False, False),
+        (backup_of("new", 2021, keys=0, revision=10**9), True),
+        (backup_of("new", 2021, keys=1), True),
+        (backup_of("new", 2021, keys=9_000), True),
+        (backup_of("new", 2021, keys=0, restored=True), False),
     ],
     ids=["empty", "smaller", "larger", "restored since"],
 )
-def test_a_forbidden_backup_is_not_taken_for_absent(monkeypatch, newest, warned, refused):
+def test_a_forbidden_backup_is_not_taken_for_absent(monkeypatch, newest, refused):
     lost = backup_of("lost", 2020, keys=500)
     with strict(monkeypatch, [lost, newest], forbidden=[f"a/{lost[0]}"]):
         found = locations.read("s3://bucket/a")
-    assert (f"{lost[0]} cannot be read" in found.warning, found.loses_keys) == (warned, refused)
+    assert (f"{lost[0]} cannot be read" in found.warning) == refused
 
 
 def test_a_forbidden_object_is_neither_replaced_nor_taken_for_an_empty_directory(run, monkeypatch):
@@ -361,9 +368,30 @@ def test_a_key_that_is_confined_to_its_directory_or_to_writing_suffices(run, mon
     assert objects == {f"a/{NAME}": FILE}
 
 
+def test_only_a_valid_key_that_may_not_list_excuses_the_search_for_backups(monkeypatch):
+    with strict(monkeypatch, [("carts.dump", b"x")]):
+        assert locations.newest_in("s3://bucket/a") == ""
+    with strict(monkeypatch, [backup_of("old", 2020), (NAME, FILE)]):
+        assert locations.newest_in("s3://bucket/a") == f"s3://bucket/a/{NAME}"
+    with strict(monkeypatch, forbidden=["a/"]):
+        assert locations.newest_in("s3://bucket/a") is None
+    wrong_key = strict(monkeypatch, forbidden=["a/"], denial="SignatureDoesNotMatch")
+    with wrong_key, pytest.raises(BackupError, match="SignatureDoesNotMatch"):
+        locations.newest_in("s3://bucket/a")
+
+
+def test_a_backup_that_is_listed_late_succeeds(run, monkeypatch):
+    monkeypatch.setattr(command, "LIST_PAUSE_S", 0)
+    with strict(monkeypatch, [backup_of("old", 2020)], listings=iter([200] * 3)) as objects:
+        result = run("backup", "save", "--keep", "1", "s3://bucket/a")
+    assert (result.exit_code, "waiting" in result.stderr) == (0, True)
+    assert objects == {f"a/{NAME}": FILE}
+
+
+@pytest.mark.usefixtures("impatient")
 @pytest.mark.parametrize("virtual_hosted", [False, True])
 @pytest.mark.parametrize("verb", ["save", "save --keep 1", "copy"])
-def test_a_backup_that_is_listed_late_succeeds(run, monkeypatch, tmp_path, verb, virtual_hosted):
+def test_a_backup_that_is_never_listed_fails(run, monkeypatch, tmp_path, verb, virtual_hosted):
     (source := tmp_path / NAME).write_bytes(FILE)
     words = ["copy", str(source)] if verb == "copy" else verb.split()
     oldest, previous = backup_of("old", 2020), backup_of("old", 2021)
@@ -372,22 +400,23 @@ def test_a_backup_that_is_listed_late_succeeds(run, monkeypatch, tmp_path, verb,
             monkeypatch.setenv("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true")
             monkeypatch.setenv("AWS_ENDPOINT_URL", f"{os.environ['AWS_ENDPOINT_URL']}/bucket")
         result = run("backup", *words, "s3://bucket/a")
-        assert (result.exit_code, "does not list it yet" in result.stderr) == (0, True)
+        assert (result.exit_code, "does not list it" in result.stderr) == (1, True)
         assert locations.read("s3://bucket/a").data == previous[1]
         late.clear()
         assert locations.read("s3://bucket/a").data == FILE
-    assert (f"a/{oldest[0]}" in objects) == ("--keep" not in verb)
+    assert f"a/{oldest[0]}" in objects
 
 
+@pytest.mark.usefixtures("impatient")
 @pytest.mark.parametrize(
-    ("name", "status", "warned"), [("", 403, False), ("", 405, True), ("/x.backup", 200, False)]
+    ("name", "status", "fails"), [("", 403, False), ("", 405, True), ("/x.backup", 200, False)]
 )
 def test_a_backup_needs_no_listing_that_a_restore_would_not_trust(
-    run, monkeypatch, name, status, warned
+    run, monkeypatch, name, status, fails
 ):
     with strict(monkeypatch, listings=itertools.repeat(status)) as objects:
         result = run("backup", "save", f"s3://bucket/a{name}")
-    assert (result.exit_code, "may not find" in result.stderr) == (0, warned)
+    assert (result.exit_code, "would not find" in result.stderr) == (int(fails), fails)
     assert list(objects.values()) == [FILE]
 
 

@@ -1443,7 +1443,9 @@ spec:
                 backup:
                   type: object
                   required: [schedule]
-                  description: Scheduled backups, which a CronJob saves. A change replaces no pod.
+                  description: >-
+                    Scheduled backups, which a CronJob saves. A change replaces no pod. Without restore, a
+                    new cluster is refused if it finds backups there.
                   x-kubernetes-validations:
                     - rule: has(self.claimName) != has(self.url)
                       message: backup needs exactly one of claimName, url
@@ -1548,7 +1550,9 @@ spec:
                                 message: this mountPath is used by the operator
                 restore:
                   type: object
-                  description: The backup from which a new cluster starts. Ignored once the cluster exists.
+                  description: >-
+                    The backup from which a new cluster starts. Ignored once the cluster exists. Unless
+                    it is optional, a new cluster is refused while an earlier one's claims exist.
                   x-kubernetes-validations:
                     - rule: '[has(self.claimName), has(self.url), has(self.upload) && self.upload].exists_one(given, given)'
                       message: restore needs exactly one of claimName, url, upload
@@ -1594,7 +1598,9 @@ spec:
                         AWS_ACCESS_KEY_ID. Not set means the pod's workload identity.
                     optional:
                       type: boolean
-                      description: Start a new, empty cluster if the directory is empty. Not set means that this is refused.
+                      description: >-
+                        Start a new, empty cluster if the directory is empty. With backup, it must be the
+                        same directory. Not set means that an empty directory is refused.
                     upload:
                       type: boolean
                       description: Wait for the backup that `kubectl parti restore` uploads. That command sets this field.

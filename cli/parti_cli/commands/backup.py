@@ -30,6 +30,8 @@ from parti_proto import admin_pb2
 __all__ = ["backup", "backup_to_restore", "restore_option"]
 
 _DIAL_PAUSE_S = 1.0
+LISTED_WITHIN_S = 30.0  # some services list a new object after a delay
+LIST_PAUSE_S = 1.0
 
 _STANDARD_STREAM = "-"
 
@@ -57,10 +59,9 @@ def save(settings: Settings, file: str, keep: int | None) -> None:
 
     FILE may be an s3://, gs:// or az:// URL, which names a directory unless it ends in .backup or
     .gz. In a directory, the file is named parti-TIME.backup. A file whose name ends in .gz is
-    written with gzip. A failed backup replaces and deletes nothing. If the directory does not list
-    the new file yet, the command warns, and --keep does not count that file. It fails if a wrong
-    endpoint has put the file into another bucket. With --keep and without a terminal, as in a
-    scheduled job, it dials again until --timeout.
+    written with gzip. A failed backup replaces and deletes nothing. The command fails unless the
+    directory lists the new file within 30 s, or the key may not list at all. With --keep and
+    without a terminal, as in a scheduled job, it dials again until --timeout.
 
     A bucket's credentials come from environment variables; profiles in ~/.aws are not read. Amazon
     always gets the checksum that Object Lock demands. Another S3 service gets it after it has
@@ -127,9 +128,19 @@ def _saved(target: Location, summary: Summary, data: bytes | bytearray) -> Locat
     saved = locations.save(target, summary, data)
     if not target.name:
         with _reported(f"saved {saved}, but "):
-            if doubt := locations.check_listed(saved):
-                output.note(f"warning: a restore may not find {saved}: {doubt}")
+            _wait_until_listed(saved)
     return saved
+
+
+def _wait_until_listed(saved: Location) -> None:
+    deadline_s = time.monotonic() + LISTED_WITHIN_S
+    if doubt := locations.check_listed(saved):
+        output.note(f"waiting up to {LISTED_WITHIN_S:.0f} s until {saved} is listed")
+    while doubt:
+        if time.monotonic() >= deadline_s:
+            raise BackupError(f"a restore would not find it: {doubt}")
+        time.sleep(LIST_PAUSE_S)
+        doubt = locations.check_listed(saved)
 
 
 def restore_option(up: Callable[..., None]) -> Callable[..., None]:
@@ -157,10 +168,8 @@ def restore_option(up: Callable[..., None]) -> Callable[..., None]:
 def backup_to_restore(file: str) -> Found:
     """Verify a backup that is named as for `parti backup show`. Raises CliError."""
     found = _verified(file)
-    if found.loses_keys:
-        raise CliError(found.warning)
     if found.warning:
-        output.note(f"warning: {found.warning}")
+        raise CliError(found.warning)
     return found
 
 

@@ -13,7 +13,6 @@ All functions raise BackupError.
 from __future__ import annotations
 
 import gzip
-import math
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -31,6 +30,8 @@ from parti_common.formats.backups import Backup, BackupError, Summary
 _SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+]+)://(.*)", re.DOTALL)
 _SCHEMES: Final = ("s3", "gs", "az")
 _FILE_ENDINGS: Final = (".backup", ".gz")
+# The codes for a valid key that lacks a permission: that of S3 and Google, and that of Azure.
+_LACKS_PERMISSION: Final = ("(AccessDenied)", "(AuthorizationPermissionMismatch)")
 
 
 class Location(NamedTuple):
@@ -61,12 +62,11 @@ class Found(NamedTuple):
     data: bytes  # the whole file, uncompressed
     # The last backup of another cluster in the same directory, if this backup does not continue it.
     displaced: tuple[str, Summary] | None = None
-    # The largest older file that may be such a backup, and whether it is larger than this one.
-    unidentified: tuple[Unidentified, bool] | None = None
+    unidentified: Unidentified | None = None  # an older file that may be such a backup
 
     @property
     def warning(self) -> str:
-        """Why this may not be the backup that the user wants, or ""."""
+        """Why this may not be the backup that the user wants, or "". A restore refuses then."""
         own, doubts = self.backup.summary, []
         if self.displaced is not None:
             address, other = self.displaced
@@ -75,21 +75,13 @@ class Found(NamedTuple):
                 f" {other.cluster_id} ({other.keys} keys)"
             )
         if self.unidentified is not None:
-            doubts.append(f"but another cluster may have saved more, and {self.unidentified[0]}")
+            doubts.append(f"but another cluster may have saved more, and {self.unidentified}")
         if not doubts:
             return ""
         return (
             f"the newest backup, {self.address}, is of cluster {own.cluster_id} ({own.keys} keys),"
             f" {', '.join(doubts)}: name the file that you want, or move the other backups away"
         )
-
-    @property
-    def loses_keys(self) -> bool:
-        """Whether an older backup may hold more, as after a lost cluster came back empty."""
-        keys = self.backup.summary.keys
-        if self.unidentified is not None and (self.unidentified[1] or not keys):
-            return True
-        return self.displaced is not None and self.displaced[1].keys > keys
 
 
 class Pruned(NamedTuple):
@@ -148,6 +140,23 @@ def is_empty(text: str) -> bool:
         return location.directory.is_empty() and _as_file(text) is None
 
 
+def newest_in(text: str) -> str | None:
+    """Return the address of a directory's newest backup, or "" if it has none.
+
+    Return None if the key is valid but may not list. A wrong key is an error.
+    """
+    directory = locate(text).directory if is_url(text) else DiskDirectory(Path(text))
+    with _failing(f"cannot list {text}"):
+        try:
+            names = [] if directory.is_empty() else directory.names()
+        except PermissionError as error:
+            if any(code in str(error) for code in _LACKS_PERMISSION):
+                return None
+            raise
+    newest = max(filter(backups.is_file_name, names), default="")
+    return newest and directory.address(newest)
+
+
 def read(text: str) -> Found:
     """Read and verify a file, or the newest backup of a directory.
 
@@ -188,10 +197,10 @@ def save(location: Location, summary: Summary, data: bytes | bytearray) -> Locat
 
 
 def check_listed(saved: Location) -> str:
-    """Return why a restore from a new backup's directory may not find it, or "".
+    """Return why a restore from a new backup's directory would not find it now, or "".
 
-    Fail only if the backup has turned up elsewhere, because some services list a new object after
-    a delay. A key that may only write gets no warning.
+    Raise only if the backup has turned up elsewhere, because some services list a new object after
+    a delay. A key that may only write cannot check, and gets "".
     """
     directory, name = saved
     try:
@@ -206,7 +215,7 @@ def check_listed(saved: Location) -> str:
             f"the server has stored it as {address}, where a restore would not find it. With"
             " virtual-hosted requests, the endpoint must include the bucket"
         )
-    return "its directory does not list it yet. Check later with `parti backup show`"
+    return "its directory does not list it. Check the endpoint, and any proxy that caches listings"
 
 
 def prune(saved: Location, cluster_id: str, keep: int) -> Pruned:
@@ -296,30 +305,21 @@ def _compared(found: Found, older: list[Location]) -> Found:
     """Add the fullest of the other clusters' last backups that `found` does not continue."""
     newest = found.backup.summary
     last: dict[str, tuple[str, Summary]] = {}
-    sizes: dict[Unidentified, float] = {}
+    unidentified = None
     for location in older:
         seen = _identify(location)
         if isinstance(seen, Summary) and seen.cluster_id != newest.cluster_id:
             last[seen.cluster_id] = str(location), seen
         is_continued = newest.was_restored_after(backups.unix_ms_in(location.name))
         if isinstance(seen, Unidentified) and not is_continued:
-            sizes[seen] = _uncompressed_bytes(location)
+            unidentified = seen
     displaced = [
         one for one in last.values() if not newest.was_restored_after(one[1].taken_unix_ms)
     ]
-    largest = max(sizes, key=sizes.__getitem__, default=None)
     return found._replace(
         displaced=max(displaced, key=lambda one: one[1].keys, default=None),
-        unidentified=largest and (largest, sizes[largest] > len(found.data)),
+        unidentified=unidentified,
     )
-
-
-def _uncompressed_bytes(location: Location) -> float:
-    """Return the size of a listed backup; infinity if it is not known."""
-    with suppress(OSError):
-        if not location.name.endswith(".gz"):
-            return location.directory.size_bytes(location.name)
-    return math.inf
 
 
 @contextmanager

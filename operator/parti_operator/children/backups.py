@@ -138,11 +138,15 @@ def add_restore(template: dict[str, Any], restore: Restore) -> None:
     """Point the sidecar of a pod template to the backup, with its volume or its credentials."""
     pod = template["spec"]
     sidecar = next(one for one in pod["initContainers"] if one["name"] == names.SIDECAR_CONTAINER)
+    # A sidecar that does not know the check ignores its variable, and so restores nothing unasked.
+    variable = names.RESTORE_CHECK_VARIABLE if restore.only_checks else names.RESTORE_VARIABLE
+    taken = {mount["mountPath"] for mount in sidecar["volumeMounts"]}
+    sidecar["volumeMounts"] += [one for one in restore.mounts if one["mountPath"] not in taken]
     if restore.url:
         sidecar.update(_credentials(restore.secret))
         # The kubelet expands `$(NAME)` in the backup job's URL from the Secret alone. As the first
         # variable, this URL is expanded in the same way.
-        sidecar["env"].insert(0, {"name": names.RESTORE_VARIABLE, "value": restore.url})
+        sidecar["env"].insert(0, {"name": variable, "value": restore.url})
     else:
         claim = {"persistentVolumeClaim": {"claimName": restore.claim, "readOnly": True}}
         volume = claim if restore.claim else {"emptyDir": {}}
@@ -150,7 +154,7 @@ def add_restore(template: dict[str, Any], restore: Restore) -> None:
         mount = {"name": names.BACKUP_VOLUME, "mountPath": names.BACKUP_MOUNT}
         sidecar["volumeMounts"].append({**mount, "readOnly": True} if restore.claim else mount)
         path = f"{names.BACKUP_MOUNT}/{restore.path}"
-        sidecar["env"] += plain_variables([(names.RESTORE_VARIABLE, path)])
+        sidecar["env"] += plain_variables([(variable, path)])
     if restore.optional:
         sidecar["env"] += plain_variables([(names.RESTORE_OPTIONAL_VARIABLE, "true")])
     template["metadata"]["labels"][names.RESTORE_LABEL] = restore_mark(restore)

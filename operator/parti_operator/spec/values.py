@@ -260,17 +260,21 @@ class Restore:
     url: str = ""
     secret: str = ""
     optional: bool = False  # an empty location starts a new cluster
-
-    @property
-    def is_known_to_0_3(self) -> bool:
-        """Whether it uses only the fields of 0.3, whose hash existing StatefulSets carry."""
-        return bool(self.claim) and not self.optional
+    # The spec has no `restore`, so the first pod only checks that `backup` has saved nothing here.
+    only_checks: bool = False
+    mounts: tuple[Mapping[str, Any], ...] = ()  # of the backup job, such as the bucket's CA
 
     @property
     def hashed(self) -> list[object]:
-        """The fields for hashes, which must stay the same for a spec of 0.3."""
-        later = [] if self.is_known_to_0_3 else [self.url, self.secret, self.optional]
-        return [self.claim, self.path, *later]
+        """The fields for hashes, which must stay the same for a spec of the last release."""
+        has_more = not self.claim or self.optional
+        more = [self.url, self.secret, self.optional] if has_more else []
+        return [self.claim, self.path, *more, *([self.mounts] if self.only_checks else [])]
+
+    @property
+    def place(self) -> tuple[str, str, str]:
+        """The location, in a form that can be compared."""
+        return self.url.rstrip("/"), self.claim, self.path.rstrip("/")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -356,6 +360,20 @@ class ClusterSpec:
     def start_ms(self) -> int:
         """How long the template's probes allow the application to start."""
         return start_ms(self.template)
+
+    @property
+    def backup_check(self) -> Restore | None:
+        """Where a new cluster looks for a lost one's backups. An ephemeral one cannot restore."""
+        if (backup := self.backup) is None or self.storage.ephemeral:
+            return None
+        return Restore(
+            claim=backup.claim,
+            path=self.ref.name if backup.claim else "",
+            url=backup.url,
+            secret=backup.secret,
+            only_checks=True,
+            mounts=backup.mounts,
+        )
 
     @property
     def server(self) -> Http | None:

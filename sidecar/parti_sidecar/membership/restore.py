@@ -1,4 +1,8 @@
-"""The setting `restore`: check a backup, and turn it into the first snapshot of a new cluster."""
+"""The setting `restore`: check a backup, and turn it into the first snapshot of a new cluster.
+
+Without it, `restore_check` keeps a lost cluster from starting empty beside its backups. Those are
+never restored unasked, because a copied manifest would load another cluster's state.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ class BackupReader:
         self._reading: asyncio.Future[locations.Found | None] | None = None
 
     async def checked(self, cluster_id: str, partitions: int, newest_level: int) -> Backup | None:
-        """Return the backup, or None if the restore is optional and nothing was ever saved.
+        """Return the backup, or None if the cluster may start empty.
 
         `partitions` 0 accepts any count. Raises RestoreRefusedError.
         """
@@ -49,13 +53,35 @@ class BackupReader:
             self._reading = None
         found = reading.result()
         if found is None:
-            event(_log, "starting empty: there is no backup yet", location=self._config.restore)
+            location = self._config.restore or self._config.restore_check
+            event(_log, "starting empty: no backup was found", location=location)
             return None
         _check(self._config, found, cluster_id, partitions, newest_level)
         return found.backup
 
 
+def _refuse_beside_backups(location: str) -> None:
+    """Raise RestoreRefusedError unless the location has no backup, or the key may only write."""
+    start_empty = "to start empty, add spec.backup after the cluster has started"
+    try:
+        newest = locations.newest_in(location)
+    except BackupError as error:
+        text = f"cannot tell whether a lost cluster has left backups: {error}; {start_empty}"
+        raise RestoreRefusedError(text) from error
+    if newest is None:
+        text = "not looking for backups, because the key may not list them"
+        event(_log, text, level=logging.WARNING, location=location)
+    elif newest:
+        raise RestoreRefusedError(
+            f"a new cluster would start empty beside the backup {newest}: set spec.restore to"
+            " continue from it; to start empty, save elsewhere or move the backups away"
+        )
+
+
 def _read(config: SidecarConfig) -> locations.Found | None:
+    if not config.restore:
+        _refuse_beside_backups(config.restore_check)
+        return None
     try:
         if config.restore_optional and locations.is_empty(config.restore):
             return None
@@ -71,11 +97,8 @@ def _check(
     partitions: int,
     newest_level: int,
 ) -> None:
-    # An optional restore runs unattended, where a warning would not be read.
-    if found.loses_keys or (found.displaced and config.restore_optional):
-        raise RestoreRefusedError(found.warning)
     if found.warning:
-        event(_log, "restoring one of several clusters", level=logging.WARNING, why=found.warning)
+        raise RestoreRefusedError(found.warning)
     saved = found.backup.summary
     if saved.level > newest_level:
         problem = (

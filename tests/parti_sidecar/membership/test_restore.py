@@ -247,17 +247,29 @@ async def test_an_empty_directory_is_refused_unless_the_restore_is_optional(
         await restore(harness, 1, tmp_path)
 
 
-@pytest.mark.parametrize(
-    ("keys", "optional", "refused"), [(0, False, True), (1, False, False), (1, True, True)]
-)
-async def test_the_backup_of_a_cluster_that_came_back_empty_is_not_restored_silently(
-    harness: DriverHarness,
-    tmp_path: Path,
-    caplog: pytest.LogCaptureFixture,
-    keys: int,
-    *,
-    optional: bool,
-    refused: bool,
+async def test_a_cluster_starts_empty_only_where_no_backup_was_saved(
+    harness: DriverHarness, tmp_path: Path
+) -> None:
+    async def bootstrap(member: int, folder: Path) -> Run:
+        run = await harness.start(member, restore_check=str(folder))
+        await run.driver.membership.bootstrap(f"c{member}", 8, None, 400)
+        await until(lambda: not run.driver.why_not_ready())
+        return run
+
+    first = await bootstrap(1, folder := tmp_path / "orders")
+    folder.mkdir()
+    (folder / "carts.dump").write_text("not a backup")
+    await bootstrap(2, folder)
+    await save(first, folder / "parti-20200101T000000Z.backup")
+    with pytest.raises(RestoreRefusedError, match=r"parti-20200101.*spec\.restore"):
+        await bootstrap(3, folder)
+    with pytest.raises(RestoreRefusedError, match="cannot tell"):
+        await bootstrap(4, tmp_path / "not-mounted" / "orders")
+
+
+@pytest.mark.parametrize(("keys", "optional"), [(0, False), (1, False), (1, True)])
+async def test_the_backup_of_a_cluster_that_came_back_empty_is_refused(
+    harness: DriverHarness, tmp_path: Path, keys: int, *, optional: bool
 ) -> None:
     for member, count in ((1, 1), (2, keys)):
         run = await harness.start(member, bootstrap=True, cluster_id=f"c{member}")
@@ -265,13 +277,8 @@ async def test_the_backup_of_a_cluster_that_came_back_empty_is_not_restored_sile
         if count:
             await put(run, b"key")
         await save(run, tmp_path / f"parti-202{member}0101T000000Z.backup")
-    restoring = restore(harness, 3, tmp_path, restore_optional=optional)
-    if refused:
-        with pytest.raises(RestoreRefusedError, match=r"not restored from .*20210101.*cluster c1"):
-            await restoring
-    else:
-        await restoring
-        assert "one of several clusters" in caplog.text
+    with pytest.raises(RestoreRefusedError, match=r"not restored from .*20210101.*cluster c1"):
+        await restore(harness, 3, tmp_path, restore_optional=optional)
 
 
 async def test_a_download_that_outlasts_a_bootstrap_call_serves_the_next_one(

@@ -26,6 +26,7 @@ from parti_operator.plan.membership.claim_labels import label_claim
 from parti_operator.plan.membership.restoring import (
     restore_refusal,
     restore_waits_for,
+    start_refusal,
     unused_restore_events,
 )
 from parti_operator.plan.model.cluster_state import BLANK_STATES, ClusterState
@@ -49,10 +50,9 @@ class Bootstrapping:
 def plan_bootstrap(state: ClusterState) -> Bootstrapping:
     """Return the next step of the bootstrap, or the conflict that prevents it."""
     record = state.status.get("bootstrap")
-    foreign = _contradiction(state)
-    if foreign:
-        event = Event(EventReason.BOOTSTRAP_REFUSED, foreign, warning=True)
-        return Bootstrapping(state.recorded_cluster_id, record, (), (event,), refused=foreign)
+    if refusal := _contradiction(state) or ("" if state.exists else start_refusal(state)):
+        event = Event(EventReason.BOOTSTRAP_REFUSED, refusal, warning=True)
+        return Bootstrapping(state.recorded_cluster_id, record, (), (event,), refused=refusal)
     if state.exists:
         return Bootstrapping(state.recorded_cluster_id, record)
     if any(s.cluster_id == state.cluster_id for s in state.observed.sidecars.values()):

@@ -38,7 +38,7 @@ MESSAGE_LENGTH_MAX = 4_096
 _TRUE, _FALSE, _UNKNOWN = "True", "False", "Unknown"
 _PARTITIONS_REFUSED = "PartitionsRefused"
 _VOLUME_MISSING = "VolumeMissing"
-_AFTER_RESTORE = "; with spec.restore, a new cluster replaces its first pod once"
+_AFTER_RESTORE = "; with spec.restore or spec.backup, a new cluster replaces its first pod once"
 
 
 @dataclass(frozen=True, slots=True)

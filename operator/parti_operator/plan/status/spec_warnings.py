@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from parti_operator.plan.membership.restoring import restore_warnings
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import some_of
 from parti_operator.plan.settings.voter_nodes import shared_node_warnings
@@ -18,6 +19,7 @@ def spec_warnings(state: ClusterState) -> list[str]:
     return [
         *_of_spec(state),
         *server_warnings(state.spec),
+        *restore_warnings(state),
         *shared_node_warnings(state),
         *class_warnings(state),
         *_of_deleted_claims(state),
