@@ -103,6 +103,13 @@ class DeleteClaim(_Destructive):
 
 
 @dataclass(frozen=True, slots=True)
+class RetainClaims(_Action):
+    """Keep Kubernetes from deleting the claims of the pods that the StatefulSet scales away."""
+
+    uid: str  # of the StatefulSet
+
+
+@dataclass(frozen=True, slots=True)
 class GrowClaim(_Action):
     """Increase the storage request of a PersistentVolumeClaim."""
 
@@ -221,6 +228,7 @@ Action: TypeAlias = (
     | EvictPod
     | DeletePod
     | DeleteClaim
+    | RetainClaims
     | GrowClaim
     | LabelClaim
     | ClearAnnotation

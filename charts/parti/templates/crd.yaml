@@ -1349,8 +1349,8 @@ spec:
                           enum: [Retain, Delete]
                           default: Delete
                           description: >-
-                            When there are fewer pods. A removed member never comes back with its old
-                            volume, so there is nothing to keep.
+                            When a scale-down has removed their member, which never comes back with its old
+                            volume. Only the operator deletes them, so scaling the StatefulSet keeps them.
                     ephemeral:
                       type: boolean
                       default: false
@@ -1688,8 +1688,8 @@ spec:
                       x-kubernetes-list-map-keys: [name]
                       description: >-
                         The application's ports, as in a Service. Not set: every port that a container
-                        declares, under its own number; with a gateway, port 80 with targetPort 5106
-                        replaces the server's.
+                        declares, under its own number, except an HTTP worker's; with a gateway, port 80
+                        with targetPort 5106 replaces the server's.
                       items:
                         type: object
                         required: [name, port]
@@ -1762,17 +1762,19 @@ spec:
                       default: false
                       description: >-
                         Make a NetworkPolicy: peer ports are open to the cluster's pods and senders, the
-                        admin port to its pods, backup jobs and the operator, the application's ports to all,
-                        even in a namespace that denies by default, unless `from` is set.
-                        Declare those in the template's containers: some network plugins know no ranges
-                        of ports, and there a port that is not declared is shut. The server behind a gateway
-                        is closed to all.
+                        admin port to its pods, backup jobs and the operator, the application's ports as
+                        `from` says. Declare those in the template's containers: some network plugins know
+                        no ranges of ports, and there a port that is not declared is shut. An HTTP worker
+                        and the server behind a gateway are closed to all, unless service.ports names them.
                     from:
                       type: array
                       maxItems: 64
                       description: >-
                         Who may reach the gateway and the application's ports, besides the cluster's own
-                        pods. Not set means everyone. An empty list leaves it to your own NetworkPolicies.
+                        pods. An empty list leaves it to your own NetworkPolicies. Not set means everyone,
+                        or no one if another NetworkPolicy restricts ingress to the pods; the operator
+                        notices that within two minutes. Set it beside a network plugin's own kinds of
+                        policy, which the operator cannot see.
                       items:
                         type: object
                         x-kubernetes-preserve-unknown-fields: true

@@ -14,7 +14,7 @@ from parti_operator.children.config_map import config_hash, config_map, config_t
 from parti_operator.children.disruption_budget import disruption_budget
 from parti_operator.children.network_policy import network_policy
 from parti_operator.children.old_pods import KeptPorts, kept_ports, with_template_of_job
-from parti_operator.children.ownership import entries_of_others, has_additions, repaired
+from parti_operator.children.ownership import entries_of_others, has_additions, repaired, takeover
 from parti_operator.children.pod_monitor import POD_MONITOR_KIND, pod_monitor
 from parti_operator.children.pod_template import pod_template
 from parti_operator.children.release_marks import (
@@ -64,6 +64,7 @@ __all__ = [
     "spec_hash",
     "stateful_set",
     "strategy_patch",
+    "takeover",
     "template_hash",
     "tls_secret_of",
     "tls_secret_of_pod",
@@ -82,11 +83,11 @@ def children(  # noqa: PLR0913 - independent facts of one observation, all by ke
     claim_cluster_id: str = "",
     claim_metadata: CommonMetadata | None = None,
     config_name: str = "",
-    shrinking: bool = False,
     optional_kinds: Collection[str] = (),
     tls_mode: str = "",
     kept: KeptPorts | None = None,
     budget_refresh: str = "",
+    beside_policies: bool = False,
 ) -> list[dict[str, Any]]:
     """Return the children in creation order: the StatefulSet comes after what its pods need.
 
@@ -94,7 +95,8 @@ def children(  # noqa: PLR0913 - independent facts of one observation, all by ke
     the ConfigMap if it is not the cluster's first. `optional_kinds` lists the third-party kinds
     that the API server supports. `tls_mode` is set if members have certificates. The backup CronJob
     is planned separately. `kept` is set during a rolling update, and `budget_refresh` while the
-    status of the disruption budget is outdated.
+    status of the disruption budget is outdated. `beside_policies` is whether another NetworkPolicy
+    restricts the pods' ingress.
     """
     kept = kept or KeptPorts()
     wanted = [
@@ -106,7 +108,8 @@ def children(  # noqa: PLR0913 - independent facts of one observation, all by ke
     if tls_mode:
         wanted.append(mode_config_map(cluster, tls_mode))
     if cluster.network_policy:
-        wanted.append(network_policy(cluster, kept.derived, kept.closed))
+        policy = network_policy(cluster, kept.derived, kept.closed, beside_others=beside_policies)
+        wanted.append(policy)
     if cluster.pod_monitor and POD_MONITOR_KIND in optional_kinds:
         wanted.append(pod_monitor(cluster))
     pods = stateful_set(
@@ -116,6 +119,5 @@ def children(  # noqa: PLR0913 - independent facts of one observation, all by ke
         claim_cluster_id=claim_cluster_id,
         claim_metadata=claim_metadata,
         config_map=config_name,
-        shrinking=shrinking,
     )
     return [*wanted, pods]

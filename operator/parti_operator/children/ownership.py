@@ -69,6 +69,33 @@ def repaired(wanted: Mapping[str, Any], live: Mapping[str, Any]) -> dict[str, An
     return patch
 
 
+def takeover(live: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a merge patch that makes the operator the manager of others' edits; {} if none.
+
+    The next apply then removes them in the same write that restores the desired fields.
+    """
+    metadata = live["metadata"]
+    entries = [entry for entry in metadata.get(_MANAGED) or () if _stays(entry)]
+    own = next((entry for entry in entries if not entry.get("subresource")), None)
+    if own is None or not (others := entries_of_others(metadata)):
+        return {}
+    fields = dict(own[_FIELDS])
+    for entry in others:
+        _merge(fields, _without_free(entry[_FIELDS], ()))
+    entries = [{**own, _FIELDS: fields} if entry is own else entry for entry in entries]
+    return {"metadata": {"resourceVersion": metadata["resourceVersion"], _MANAGED: entries}}
+
+
+def _without_free(fields: Mapping[str, Any], at: Path) -> dict[str, Any]:
+    kept = {}
+    for key, inner in fields.items():
+        if (path := (*at, key.removeprefix(_FIELD))) not in _FREE:
+            below = _without_free(inner, path)
+            if below or not inner:
+                kept[key] = below
+    return kept
+
+
 def _stays(entry: Mapping[str, Any]) -> bool:
     is_ours = (entry.get("manager"), entry.get("operation")) == (FIELD_MANAGER, "Apply")
     return is_ours or bool(entry.get("subresource"))

@@ -3,9 +3,9 @@
 The members' Service is headless and publishes unready pods, because the members of a starting
 cluster must find each other to become ready.
 
-The client Service exposes the application's ports, with a gateway in place of its server's port. If
-it is of type ClusterIP, it also exposes the sidecar's admin API (for the CLI's port-forward) and
-its HTTP port with the metrics.
+The client Service exposes the application's ports, except the one that only the sidecar may call. A
+gateway takes that port's place. If the Service is of type ClusterIP, it also exposes the sidecar's
+admin API (for the CLI's port-forward) and its HTTP port with the metrics.
 """
 
 from __future__ import annotations
@@ -71,16 +71,22 @@ def client_service(cluster: ClusterSpec, derived: Ports | None = None) -> dict[s
 
 def default_ports(cluster: ClusterSpec) -> list[dict[str, Any]]:
     """Return the Service's ports if the spec lists none: the gateway's and the containers'."""
-    ports = list(_application_ports(cluster.template["spec"]))
+    server, declared = (private_port(cluster), "TCP"), _application_ports(cluster.template["spec"])
+    ports = [port for port in declared if (port["port"], port["protocol"]) != server]
     if cluster.gateway is None:
         return ports
     protocol = "kubernetes.io/h2c" if cluster.gateway.speaks_grpc else "http"
     gateway = _sidecar_port(names.GATEWAY_PORT_NAME, names.GATEWAY_PORT, protocol)
-    server = (cluster.gateway.server.port, "TCP")
-    return [
-        {**gateway, "port": names.GATEWAY_SERVICE_PORT},
-        *(port for port in ports if (port["port"], port["protocol"]) != server),
-    ]
+    return [{**gateway, "port": names.GATEWAY_SERVICE_PORT}, *ports]
+
+
+def private_port(cluster: ClusterSpec) -> int | None:
+    """Return the port of an HTTP worker or a gateway's server, which trusts every caller.
+
+    Entities are often mounted in a public web server, and know their host by a secret.
+    """
+    server = cluster.server
+    return None if server is None or cluster.entities is not None else server.port
 
 
 def _application_ports(pod: Mapping[str, Any]) -> Iterator[dict[str, Any]]:

@@ -6,10 +6,8 @@
   the leader last. It only decides the revision of created pods (see `plan.rollout.fallback`).
 - The claim template is immutable and keeps its original size, cluster ID and common metadata;
   the claims are resized and labelled directly.
-- `whenScaled` is `Retain` except while the operator itself scales down. So scaling to 0 by hand,
-  while the operator is paused or down, stops the cluster without destroying it.
-- The retention policy covers all claims. If the application has its own volumes, it therefore stays
-  `Retain`, and the operator deletes the members' claims itself.
+- `whenScaled` is always `Retain`, because it covers all pods and all claims. The operator deletes
+  the claims of removed members itself.
 """
 
 from __future__ import annotations
@@ -34,7 +32,6 @@ def stateful_set(
     config_map: str = "",
     claim_cluster_id: str = "",
     claim_metadata: CommonMetadata | None = None,
-    shrinking: bool = False,
 ) -> dict[str, Any]:
     """Build the StatefulSet. The arguments about claims come from the existing one."""
     spec: dict[str, Any] = {
@@ -49,14 +46,13 @@ def stateful_set(
     claims = [] if cluster.storage.ephemeral else [data]
     claims += [_own_claim(template) for template in cluster.volume_claims]
     if claims:
-        goes = shrinking and not cluster.volume_claims
         common = claim_metadata or cluster.common_metadata
         spec["volumeClaimTemplates"] = [
             {**claim, "metadata": with_record(common, claim["metadata"])} for claim in claims
         ]
         spec["persistentVolumeClaimRetentionPolicy"] = {
             "whenDeleted": cluster.storage.when_deleted.value,
-            "whenScaled": cluster.storage.when_scaled.value if goes else "Retain",
+            "whenScaled": "Retain",
         }
     return child(
         cluster,

@@ -36,6 +36,7 @@ from parti_operator.kube.api import (
 from parti_operator.kube.credentials import load_access, verify_like_kubectl
 from parti_operator.kube.decoding import Fields, decode, elements, split
 from parti_operator.kube.nodes import part_of_node
+from parti_operator.kube.service_accounts import with_account
 from parti_operator.kube.slow_writes import SLOW_WRITES_MAX, SlowWrites
 from parti_operator.names import FIELD_MANAGER
 
@@ -115,7 +116,7 @@ class Kube:
             "apply",
             kind,
             path,
-            body=object_,
+            body=with_account(object_),
             content_type=_APPLY,
             field_manager=FIELD_MANAGER,
             force_conflicts=force,

@@ -32,6 +32,7 @@ from parti_operator.observed import (
     NodeState,
     PodProblem,
     PodSeen,
+    PolicySeen,
     ServiceSeen,
     StatefulSetSeen,
     TlsMode,
@@ -253,6 +254,12 @@ def service_seen(object_: Mapping[str, Any]) -> ServiceSeen:
     ports = (port for port in spec.get("ports") or () if port.get("protocol", "TCP") == "TCP")
     targets = tuple(port.get("targetPort") or port["port"] for port in ports)
     return ServiceSeen(object_["metadata"]["name"], spec.get("selector") or {}, targets)
+
+
+def policy_seen(object_: Mapping[str, Any]) -> PolicySeen:
+    spec = object_["spec"]
+    restricts_ingress = "Ingress" in (spec.get("policyTypes") or ("Ingress",))
+    return PolicySeen(object_["metadata"]["name"], spec.get("podSelector") or {}, restricts_ingress)
 
 
 def is_local_to(volume: Mapping[str, Any], node: str) -> bool:

@@ -1,7 +1,7 @@
 """The actions that continue while an invalid spec or a rejected write blocks a cluster. Pure.
 
-The operator withdraws its own drains and cordons, and renews certificates. Neither reads the spec,
-which may be a placeholder, and neither replaces a pod.
+The operator withdraws its own drains and cordons, renews certificates, and protects the claims.
+None of this reads the spec, which may be a placeholder, or replaces a pod.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from parti_operator.plan.model.progress import hold
 from parti_operator.plan.model.values import Plan
 from parti_operator.plan.planner import STEP_MS, UNSETTLED_MS
 from parti_operator.plan.rollout.certificates import plan_renewals
+from parti_operator.plan.rollout.objects import plan_retention
 
 
 def with_upkeep(refusal: Plan, observed: Observed, now_ms: int) -> Plan:
@@ -35,7 +36,7 @@ def with_upkeep(refusal: Plan, observed: Observed, now_ms: int) -> Plan:
     rest_ms = UNSETTLED_MS if intents.records else refusal.requeue_after_ms
     return replace(
         refusal,
-        actions=(*plan_renewals(state), *intents.actions),
+        actions=(*plan_retention(state), *plan_renewals(state), *intents.actions),
         status={name: value for name, value in status.items() if value is not None},
         requeue_after_ms=STEP_MS if intents.actions else rest_ms,
     )

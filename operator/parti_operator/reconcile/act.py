@@ -17,6 +17,7 @@ from http import HTTPStatus
 from typing import Any, Final, Protocol
 
 from parti_common.kube.quantities import amount
+from parti_operator import names
 from parti_operator.actions import (
     Action,
     ApplyChild,
@@ -32,6 +33,7 @@ from parti_operator.actions import (
     GrowClaim,
     LabelClaim,
     RaiseLevel,
+    RetainClaims,
     SetIntent,
     SetPolicy,
     Split,
@@ -47,6 +49,7 @@ from parti_operator.children import (
     must_be_written,
     repaired,
     strategy_patch,
+    takeover,
 )
 from parti_operator.kube.api import (
     CLAIM,
@@ -54,6 +57,7 @@ from parti_operator.kube.api import (
     KINDS,
     PARTI_CLUSTER,
     POD,
+    STATEFUL_SET,
     KubeApi,
     KubeError,
     MayRepeat,
@@ -126,6 +130,7 @@ class Actor:
         self._handlers: dict[type[Any], Callable[[Observation, Any], Awaitable[None]]] = {
             ApplyChild: self._apply_child,
             WriteCertificate: self._write_certificate,
+            RetainClaims: self._retain_claims,
             GrowClaim: self._grow_claim,
             LabelClaim: self._label_claim,
             ClearAnnotation: self._clear_annotation,
@@ -201,13 +206,33 @@ class Actor:
         namespace, exists = observed.cluster.ref.namespace, key in observed.children
         if patch := strategy_patch(child, observed.children.get(key)):
             await self._kube.merge(KINDS[key.kind], namespace, key.name, patch)
-        live = await self._kube.apply(child, force=exists)
+        if exists:
+            live = await self._apply_over_edits(key, namespace, child)
+        else:
+            live = await self._kube.apply(child, force=False)
         if not exists and must_be_written(child, live):
             metadata = {**child["metadata"], "uid": live["metadata"]["uid"]}
             live = await self._kube.apply({**child, "metadata": metadata}, force=True)
         live = await self._remove_additions(key, namespace, child, live)
         is_changed = must_be_written(_without_version(child), live)
         self.admitted.note(observed, key, admitted(child, live) if is_changed else None)
+
+    async def _apply_over_edits(self, key: ChildKey, namespace: str, child: Object) -> Object:
+        """Apply with force, even if an added field excludes a desired one.
+
+        An apply keeps the fields of other managers, so a probe could get two handlers, which is
+        invalid. Once the operator manages those fields, the same apply removes them.
+        """
+        try:
+            return await self._kube.apply(child, force=True)
+        except KubeError as error:
+            if error.status != HTTPStatus.UNPROCESSABLE_ENTITY:
+                raise
+            live = await self._kube.get(KINDS[key.kind], namespace, key.name)
+            if not (has_additions(child, live) and (patch := takeover(live))):
+                raise
+        await self._kube.merge(KINDS[key.kind], namespace, key.name, patch)
+        return await self._kube.apply(child, force=True)
 
     async def _remove_additions(
         self, key: ChildKey, namespace: str, child: Object, applied: Object
@@ -254,6 +279,12 @@ class Actor:
                 await delete(CLAIM, namespace, action.claim)
             case DeleteChild():
                 await delete(KINDS[action.kind], namespace, action.object_name)
+
+    async def _retain_claims(self, observation: Observation, action: RetainClaims) -> None:
+        ref = observation.observed.cluster.ref
+        policy = {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}
+        patch = {"metadata": {"uid": action.uid}, "spec": policy}
+        await self._kube.merge(STATEFUL_SET, ref.namespace, names.stateful_set(ref.name), patch)
 
     async def _grow_claim(self, observation: Observation, action: GrowClaim) -> None:
         patch = {

@@ -18,9 +18,11 @@ from parti_operator.kube import parsing as facts
 from parti_operator.kube.api import (
     CLAIM,
     CONFIG_MAP,
+    NETWORK_POLICY,
     OPTIONAL_KINDS,
     PARTI_CLUSTER,
     POD,
+    SERVICE,
     STATEFUL_SET,
     Kind,
     KubeApi,
@@ -34,7 +36,7 @@ from parti_operator.pki.identities import Identities
 from parti_operator.reconcile.cluster_ownership import unsigned
 from parti_operator.reconcile.fleet import Fleet
 from parti_operator.reconcile.lost_nodes import NodeVerifier
-from parti_operator.reconcile.other_services import OtherServices
+from parti_operator.reconcile.other_objects import OtherObjects
 from parti_operator.reconcile.pod_failures import RefusedPods
 from parti_operator.spec import ClusterSpec, InvalidSpecError, parse, read_names, read_ref
 from parti_operator.spec.placeholder import placeholder
@@ -108,7 +110,12 @@ class Observer:
         self._reads_nodes = reads_nodes
         self._node_verifier = NodeVerifier(kube)
         self._refused_pods = RefusedPods(kube)
-        self._other_services = OtherServices(kube)
+        self._other_services = OtherObjects(
+            kube, SERVICE, facts.service_seen, "a Service bypasses the gateway"
+        )
+        self._other_policies = OtherObjects(
+            kube, NETWORK_POLICY, facts.policy_seen, "another NetworkPolicy selects the pods"
+        )
         self._optional_kinds = optional_kinds
         self.encryption: Encryption | None = None  # None: no TLS
         self.nodes_refusal: Callable[[], str] = str  # a warning while nodes are forbidden, or ""
@@ -133,12 +140,20 @@ class Observer:
             objects, await self._sidecars.observe(addresses), tls, valid=valid
         )
         refused, no_events = await self._refused_pods.observe(observation.observed)
-        services, no_services = await self._other_services.observe(observation.observed.cluster)
+        cluster = observation.observed.cluster
+        services, no_services = await self._other_services.observe(
+            key.namespace, needed=cluster.gateway is not None
+        )
+        policies, no_policies = await self._other_policies.observe(
+            key.namespace, needed=cluster.network_policy and cluster.application_peers is None
+        )
+        failures = (no_events, no_services, no_policies, self.nodes_refusal())
         observed = replace(
             observation.observed,
             refused_pods=refused,
-            other_services=services,
-            failed_reads=tuple(filter(None, (no_events, no_services, self.nodes_refusal()))),
+            other_services=services or (),
+            other_policies=policies,
+            failed_reads=tuple(filter(None, failures)),
         )
         return replace(observation, observed=observed)
 
@@ -162,6 +177,7 @@ class Observer:
             observation.observed,
             refused_pods=before.refused_pods,
             other_services=before.other_services,
+            other_policies=before.other_policies,
             failed_reads=before.failed_reads,
         )
         observation = replace(observation, observed=await self._node_verifier.observe(observed))
@@ -183,6 +199,7 @@ class Observer:
         """Drop the state of a deleted PartiCluster."""
         self._refused_pods.forget(key)
         self._other_services.forget(key.namespace)
+        self._other_policies.forget(key.namespace)
         if self.encryption is not None:
             self.encryption.secrets.forget(key)
             self.encryption.identities.update(key, (), None)

@@ -158,7 +158,7 @@ def test_the_policy_closes_the_server_and_no_other_port_of_the_application(serve
 
 def test_without_a_gateway_its_ports_belong_to_the_application() -> None:
     template = two(ports=[{"containerPort": port} for port in (5105, 5106, 5107)])
-    policy = network_policy(cluster_spec(template=template, http={"port": 5106}))
+    policy = network_policy(cluster_spec(template=template))
     assert all(admits(policy, port) for port in (5105, 5106, 5107))
 
 

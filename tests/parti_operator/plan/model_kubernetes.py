@@ -377,8 +377,7 @@ class Kubernetes:
 
     def _control_claims(self) -> None:
         for claim in list(self.claims.values()):
-            scaled_down = claim.ordinal >= self.replicas > 0
-            if (claim.deleting or scaled_down) and claim.ordinal not in self.pods:
+            if claim.deleting and claim.ordinal not in self.pods:
                 del self.claims[claim.ordinal]
 
     def _partition(self) -> int | None:

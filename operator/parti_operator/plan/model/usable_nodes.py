@@ -58,10 +58,10 @@ def _admits(node: NodeSeen, pod: Mapping[str, Any]) -> bool:
 def _selects(term: Mapping[str, Any], node: NodeSeen) -> bool:
     values = {**node.labels, "metadata.name": node.name}
     rows = (*(term.get("matchExpressions") or ()), *(term.get("matchFields") or ()))
-    return all(_matches(row, values.get(row.get("key"))) for row in rows)
+    return all(meets(row, values.get(row.get("key"))) for row in rows)
 
 
-def _matches(row: Mapping[str, Any], value: str | None) -> bool:
+def meets(row: Mapping[str, Any], value: str | None) -> bool:
     """Return whether a label's value meets a requirement. Any value is taken to meet Gt and Lt."""
     is_listed = value in (row.get("values") or ())
     results = {"In": is_listed, "NotIn": not is_listed, "DoesNotExist": value is None}

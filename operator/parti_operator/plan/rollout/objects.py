@@ -11,7 +11,7 @@ from typing import Any
 
 from parti_common.kube.quantities import amount
 from parti_operator import names
-from parti_operator.actions import ApplyChild, DeleteChild, DeleteClaim, GrowClaim
+from parti_operator.actions import ApplyChild, DeleteChild, DeleteClaim, GrowClaim, RetainClaims
 from parti_operator.children import (
     CRON_JOB_KIND,
     KeptPorts,
@@ -26,6 +26,7 @@ from parti_operator.children import (
 from parti_operator.names import EventReason
 from parti_operator.observed import ChildKey, KubeObject
 from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.other_policies import other_policies
 from parti_operator.plan.model.values import Event
 from parti_operator.plan.rollout import config_maps
 from parti_operator.plan.rollout.release import Release, is_template_pending, may_have_old_pods
@@ -46,7 +47,7 @@ def plan_children(
 
     `release` has the pod template. With `falls_back`, created pods get the fallback revision.
     """
-    seen = state.observed.stateful_set
+    seen, policies = state.observed.stateful_set, other_policies(state)
     *wanted, pods = children(
         state.rendered,
         replicas=replicas,
@@ -54,11 +55,11 @@ def plan_children(
         claim_cluster_id=seen.claim_cluster_id if seen is not None else "",
         claim_metadata=seen.claim_metadata if seen is not None else None,
         config_name=config_maps.config_name(state),
-        shrinking=any(pod.ordinal >= replicas for pod in state.observed.pods),
         optional_kinds=state.observed.optional_kinds,
         tls_mode=tls_mode,
         kept=_kept_ports(state) if may_have_old_pods(state) else None,
         budget_refresh=_budget_refresh(state),
+        beside_policies=policies is None or bool(policies),
     )
     if falls_back:
         pods = with_fallback(pods)
@@ -69,7 +70,9 @@ def plan_children(
     for child in wanted:
         key = ChildKey(child["kind"], child["metadata"]["name"])
         live = state.observed.children.get(key)
-        if needs_write(state, child):
+        # While other policies are unknown, a new policy opens nothing, and an existing one stays.
+        stays = policies is None and key.kind == "NetworkPolicy" and live is not None
+        if not stays and needs_write(state, child):
             apply = _apply(state, child, replicas)
             actions.append(apply)
             events.append(_event(key, live, apply))
@@ -147,17 +150,23 @@ def plan_claims(state: ClusterState) -> tuple[GrowClaim, ...]:
     )
 
 
-def plan_unused_claims(state: ClusterState) -> tuple[DeleteClaim, ...]:
-    """Return the deletions of removed members' claims that the StatefulSet retains.
+def plan_retention(state: ClusterState) -> tuple[RetainClaims, ...]:
+    """Return the write that keeps a scale to 0 from deleting all claims, if one is needed.
 
-    It retains all claims when the application has its own volumes.
+    The last release's operator, or an edit, may have left `whenScaled: Delete`. The write changes
+    no pod, so it is planned even for a paused or refused cluster.
     """
-    storage = state.spec.storage
-    if (
-        state.view is None
-        or not state.spec.volume_claims
-        or storage.when_scaled is Retention.RETAIN
-    ):
+    live = state.observed.children.get(ChildKey(_STATEFUL_SET, names.stateful_set(state.ref.name)))
+    if live is None or state.observed.deleting:
+        return ()
+    policy = live["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
+    deletes = policy.get("whenScaled") == Retention.DELETE
+    return (RetainClaims(str(live["metadata"]["uid"])),) if deletes else ()
+
+
+def plan_unused_claims(state: ClusterState) -> tuple[DeleteClaim, ...]:
+    """Return the deletions of removed members' claims, which the StatefulSet retains."""
+    if state.view is None or state.spec.storage.when_scaled is Retention.RETAIN:
         return ()
     beyond = max(state.want, state.have)
     members = {state.ordinal(member) for member in state.members.values()}

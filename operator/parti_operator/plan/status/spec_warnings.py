@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from parti_operator.plan.membership.restoring import restore_warnings
 from parti_operator.plan.model.cluster_state import ClusterState
+from parti_operator.plan.model.other_policies import policy_warnings
 from parti_operator.plan.model.pod_problems import some_of
 from parti_operator.plan.settings.voter_nodes import shared_node_warnings
 from parti_operator.plan.status.bypasses import bypass_warnings
@@ -24,6 +25,7 @@ def spec_warnings(state: ClusterState) -> list[str]:
         *class_warnings(state),
         *_of_deleted_claims(state),
         *bypass_warnings(state),
+        *policy_warnings(state),
         *_of_secrets(state),
         *state.observed.failed_reads,
     ]
