@@ -1282,8 +1282,8 @@ spec:
                     type: string
                     maxLength: 16
                     pattern: ^([0-9]+(ms|s|m|h))+$
-                    description: 'A pod whose health checks have failed for this long gives up its partitions,
-                      if most other pods are healthy. Not set or 0s: workers make no checks.'
+                    description: A pod whose health checks have failed for this long gives up its partitions,
+                      if most other pods are healthy. Not set means 4s. With 0s, workers make no checks.
                     x-kubernetes-validations:
                     - rule: duration(self) == duration('0s') || (duration(self) >= duration('3s') && duration(self)
                         <= duration('1h'))
@@ -1466,8 +1466,9 @@ spec:
                         - Retain
                         - Delete
                         default: Delete
-                        description: When there are fewer pods. A removed member never comes back with
-                          its old volume, so there is nothing to keep.
+                        description: When a scale-down has removed their member, which never comes back
+                          with its old volume. Only the operator deletes them, so scaling the StatefulSet
+                          keeps them.
                   ephemeral:
                     type: boolean
                     default: false
@@ -1572,7 +1573,8 @@ spec:
                 type: object
                 required:
                 - schedule
-                description: Scheduled backups, which a CronJob saves. A change replaces no pod.
+                description: Scheduled backups, which a CronJob saves. A change replaces no pod. Without
+                  restore, a new cluster is refused if it finds backups there.
                 x-kubernetes-validations:
                 - rule: has(self.claimName) != has(self.url)
                   message: backup needs exactly one of claimName, url
@@ -1677,6 +1679,7 @@ spec:
               restore:
                 type: object
                 description: The backup from which a new cluster starts. Ignored once the cluster exists.
+                  Unless it is optional, a new cluster is refused while an earlier one's claims exist.
                 x-kubernetes-validations:
                 - rule: '[has(self.claimName), has(self.url), has(self.upload) && self.upload].exists_one(given,
                     given)'
@@ -1722,8 +1725,8 @@ spec:
                       such as AWS_ACCESS_KEY_ID. Not set means the pod's workload identity.
                   optional:
                     type: boolean
-                    description: Start a new, empty cluster if the directory is empty. Not set means that
-                      this is refused.
+                    description: Start a new, empty cluster if the directory is empty. With backup, it
+                      must be the same directory. Not set means that an empty directory is refused.
                   upload:
                     type: boolean
                     description: Wait for the backup that `kubectl parti restore` uploads. That command
@@ -1754,7 +1757,7 @@ spec:
                   holdOnErrors:
                     type: boolean
                     description: Hold an update while a new pod fails for many more keys than any old
-                      one. Set minReadySeconds with it. Not set means false.
+                      one. minReadySeconds gives the first pod the time to show that. Not set means true.
               disruption:
                 type: object
                 default: {}
@@ -1815,8 +1818,8 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     description: 'The application''s ports, as in a Service. Not set: every port that
-                      a container declares, under its own number; with a gateway, port 80 with targetPort
-                      5106 replaces the server''s.'
+                      a container declares, under its own number, except an HTTP worker''s; with a gateway,
+                      port 80 with targetPort 5106 replaces the server''s.'
                     items:
                       type: object
                       required:
@@ -1893,15 +1896,18 @@ spec:
                     default: false
                     description: 'Make a NetworkPolicy: peer ports are open to the cluster''s pods and
                       senders, the admin port to its pods, backup jobs and the operator, the application''s
-                      ports to all, even in a namespace that denies by default, unless `from` is set.
-                      Declare those in the template''s containers: some network plugins know no ranges
-                      of ports, and there a port that is not declared is shut. The server behind a gateway
-                      is closed to all.'
+                      ports as `from` says. Declare those in the template''s containers: some network
+                      plugins know no ranges of ports, and there a port that is not declared is shut.
+                      An HTTP worker and the server behind a gateway are closed to all, unless service.ports
+                      names them.'
                   from:
                     type: array
                     maxItems: 64
                     description: Who may reach the gateway and the application's ports, besides the cluster's
-                      own pods. Not set means everyone. An empty list leaves it to your own NetworkPolicies.
+                      own pods. An empty list leaves it to your own NetworkPolicies. Not set means everyone,
+                      or no one if another NetworkPolicy restricts ingress to the pods; the operator notices
+                      that within two minutes. Set it beside a network plugin's own kinds of policy, which
+                      the operator cannot see.
                     items:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true

@@ -1175,7 +1175,7 @@ spec:
                       pattern: ^([0-9]+(ms|s|m|h))+$
                       description: >-
                         A pod whose health checks have failed for this long gives up its partitions, if
-                        most other pods are healthy. Not set or 0s: workers make no checks.
+                        most other pods are healthy. Not set means 4s. With 0s, workers make no checks.
                       x-kubernetes-validations:
                         - rule: duration(self) == duration('0s') || (duration(self) >= duration('3s') && duration(self) <= duration('1h'))
                           message: timeouts.unhealthyFailover must be 0s, or lie between 3s and 1h
@@ -1632,8 +1632,8 @@ spec:
                     holdOnErrors:
                       type: boolean
                       description: >-
-                        Hold an update while a new pod fails for many more keys than any old one. Set
-                        minReadySeconds with it. Not set means false.
+                        Hold an update while a new pod fails for many more keys than any old one.
+                        minReadySeconds gives the first pod the time to show that. Not set means true.
                 disruption:
                   type: object
                   default: {}

@@ -16,7 +16,7 @@ from typing import Any
 from parti_common.kube import clusters
 from parti_operator import names
 from parti_operator.spec import ClusterSpec
-from parti_operator.spec.settings import derived_settings
+from parti_operator.spec.settings import default_settings, derived_settings
 from parti_operator.spec.sidecar_resources import filled
 
 USER_ID = clusters.USER_ID
@@ -34,7 +34,8 @@ _PROBE_TIMEOUT_S = 5
 def sidecar_container(cluster: ClusterSpec) -> dict[str, Any]:
     """Build the sidecar's container spec, which is independent of the user's containers."""
     sidecar = cluster.sidecar
-    settings = plain_variables((*cluster.settings, *derived_settings(cluster).items()))
+    implied = {**default_settings(cluster), **derived_settings(cluster)}
+    settings = plain_variables((*cluster.settings, *implied.items()))
     return {
         "name": names.SIDECAR_CONTAINER,
         "image": sidecar.image,

@@ -1,7 +1,8 @@
 """Parse a PartiCluster object into a `ClusterSpec`. Pure.
 
-The API server fills in the defaults, which are defined only in the CRD. The exception is the
-sidecar image, whose default depends on the operator's version.
+The API server fills in the defaults, which are defined only in the CRD. The exceptions are the
+sidecar image, whose default depends on the operator's version, and fields that stay unset, so that
+a later default also reaches existing clusters.
 """
 
 from __future__ import annotations
@@ -171,7 +172,7 @@ def _roll_pods_max(spec: Section) -> int | None:
 def _holds_on_errors(spec: Section) -> bool:
     name = "holdOnErrors"
     is_given = spec.has("rollingUpdate") and spec.section("rollingUpdate").has(name)
-    return is_given and spec.section("rollingUpdate").flag(name)
+    return not is_given or spec.section("rollingUpdate").flag(name)
 
 
 def _min_ready_ms(spec: Section) -> int:

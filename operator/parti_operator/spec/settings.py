@@ -1,7 +1,8 @@
 """Translate `spec.http`, `spec.tracing` and some timeouts into variables of the sidecar. Pure.
 
 They are not ConfigMap keys, because an older sidecar exits on an unknown key. An omitted field
-produces no variable, so the sidecar's default applies and existing pods stay unchanged.
+produces no variable, so the sidecar's default applies and existing pods stay unchanged. The
+exception is in `default_settings`.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ _PORT_MAX: Final = 65_535
 _CONCURRENCY_MAX: Final = 4_096
 _TIMEOUT_MS_MAX: Final = 3_600_000
 _FAILOVER_MS_MIN: Final = 3_000
+_FAILOVER_MS_DEFAULT: Final = 4_000
 _FAILOVER_VARIABLE: Final = "PARTI_UNHEALTHY_FAILOVER_MS"
 _HTTP_TEXTS: Final = {
     "healthPath": "PARTI_WORKER_HEALTH_PATH",
@@ -53,8 +55,24 @@ def read_settings(spec: Section) -> Iterator[tuple[str, str]]:
 
 
 def unhealthy_after_ms(cluster: ClusterSpec) -> int:
-    """Return `timeouts.unhealthyFailover`, or 0 if it is not set."""
-    return int(dict(cluster.settings).get(_FAILOVER_VARIABLE, 0))
+    """Return `timeouts.unhealthyFailover`, or its default."""
+    return int(dict(cluster.settings).get(_FAILOVER_VARIABLE, _FAILOVER_MS_DEFAULT))
+
+
+def default_settings(cluster: ClusterSpec) -> dict[str, str]:
+    """Return the variables for which the operator has another default than the sidecar.
+
+    They are not among the spec's settings, so a new default reaches a running cluster in its
+    rollout slot. An HTTP worker and a gateway's server have their own health check instead.
+    """
+    has_own_check = cluster.server is not None and cluster.entities is None
+    if has_own_check or _FAILOVER_VARIABLE in _given(cluster):
+        return {}
+    return {_FAILOVER_VARIABLE: str(_FAILOVER_MS_DEFAULT)}
+
+
+def _given(cluster: ClusterSpec) -> set[object]:
+    return {row.get("name") for row in cluster.sidecar.env} | dict(cluster.settings).keys()
 
 
 def derived_settings(cluster: ClusterSpec) -> dict[str, str]:
@@ -64,7 +82,7 @@ def derived_settings(cluster: ClusterSpec) -> dict[str, str]:
     """
     derived, defaults = cluster.derived, derive_timeouts()
     has_patience = cluster.timeouts.patience_ms is not None
-    given = {row.get("name") for row in cluster.sidecar.env} | dict(cluster.settings).keys()
+    given = _given(cluster)
     raised = {}
     if derived.parked_age_ms_max > defaults.parked_age_ms_max:
         raised["PARTI_PARKED_AGE_MS_MAX"] = derived.parked_age_ms_max

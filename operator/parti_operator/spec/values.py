@@ -351,7 +351,7 @@ class ClusterSpec:
     entities: Entities | None = None
     min_ready_ms: int = 0
     roll_pods_max: int | None = None  # `rollingUpdate.maxUnavailable`, as a number of pods
-    holds_on_errors: bool = False
+    holds_on_errors: bool = True
     # The NetworkPolicy peers that may reach the application; None admits all.
     application_peers: tuple[Mapping[str, Any], ...] | None = None
     common_metadata: CommonMetadata = field(default_factory=CommonMetadata)

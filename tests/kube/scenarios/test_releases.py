@@ -19,7 +19,6 @@ pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(900)]
 APP, PODS = "tests.kube.app.releases", 5
 DATABASE = url_secret()["stringData"]["url"]
 HOLD = {
-    "rollingUpdate": {"holdOnErrors": True},
     "minReadySeconds": 5,
     "timeouts": {"failure": "45s"},
 }

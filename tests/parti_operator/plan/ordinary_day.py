@@ -57,8 +57,7 @@ class OrdinaryDay:
             self.trial.slow_down_checks()
         harness.edit(
             minReadySeconds=8,
-            rollingUpdate={**spec.get("rollingUpdate", {}), "holdOnErrors": True},
-            timeouts={**spec["timeouts"], "failure": f"{FAILURE_S}s", "unhealthyFailover": "4s"},
+            timeouts={**spec["timeouts"], "failure": f"{FAILURE_S}s"},
         )
         self.trial.release(self.kind)
 

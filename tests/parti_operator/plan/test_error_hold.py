@@ -70,7 +70,7 @@ def status_with(new, old, last_exit="", **changes):
         (DOWN, UP, {}, True),
         (DOWN, DOWN, {}, False),
         (DOWN, {}, {}, False),
-        (BAD, {}, {"spec": {}}, False),
+        (BAD, {}, {"spec": {}}, True),
         (BAD, {}, {"spec": {"rollingUpdate": {"holdOnErrors": False}}}, False),
         (BAD, {}, {"annotations": {names.SKIP_DRAIN_CHECK_ANNOTATION: "true"}}, False),
     ],

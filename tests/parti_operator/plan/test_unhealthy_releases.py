@@ -6,7 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from parti_operator.children import pod_template
 from parti_shard.owner.health_failover import Failure, HealthFailover
+from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.kstatus import verdict
 from tests.parti_operator.plan.model_harness import Harness
 from tests.parti_operator.plan.model_operator import run, settle
@@ -22,7 +24,7 @@ class Checked(Harness):
 
     def __init__(self, **spec):
         self.health, self.fails = {}, lambda _pod: False
-        super().__init__(timeouts={"unhealthyFailover": "4s", "failure": "10m"}, **spec)
+        super().__init__(timeouts={"failure": "10m"}, **spec)
         settle(self)
         self.operate(10)
 
@@ -119,9 +121,26 @@ def test_old_pods_whose_checks_fail_do_not_block_the_release_that_repairs_them(s
     assert verdict(cluster.resource) == "Current"
 
 
-def test_the_field_reaches_the_sidecar_as_a_variable():
-    cluster = Checked(replicas=1)
-    pod = cluster.templates[cluster.revision]["spec"]
-    assert {"name": "PARTI_UNHEALTHY_FAILOVER_MS", "value": "4000"} in pod["initContainers"][0][
-        "env"
-    ]
+ENTITIES = {"store": {"secretKeyRef": {"name": "database", "key": "url"}}}
+VARIABLE = "PARTI_UNHEALTHY_FAILOVER_MS"
+
+
+@pytest.mark.parametrize(
+    ("spec", "values"),
+    [
+        ({}, ["4000"]),
+        ({"timeouts": {"unhealthyFailover": "9s"}}, ["9000"]),
+        ({"timeouts": {"unhealthyFailover": "0s"}}, ["0"]),
+        ({"sidecar": {"env": [{"name": VARIABLE, "value": "5s"}]}}, ["5s"]),
+        ({"http": {"port": 8080}, "entities": ENTITIES}, ["4000"]),
+        ({"http": {"port": 8080}}, []),
+    ],
+)
+def test_the_sidecar_gets_the_field_or_its_default(spec, values):
+    variables = pod_template(cluster_spec(**spec))["spec"]["initContainers"][0]["env"]
+    assert [row["value"] for row in variables if row["name"] == VARIABLE] == values
+
+
+def test_removing_the_defaults_from_a_manifest_replaces_no_pod():
+    given = {"timeouts": {"unhealthyFailover": "4s"}, "rollingUpdate": {"holdOnErrors": True}}
+    assert pod_template(cluster_spec(**given)) == pod_template(cluster_spec())

@@ -149,7 +149,7 @@ metadata:
     app.kubernetes.io/component: members
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: f17157b02a119d40
+    parti.dev/spec-hash: 4e22bf36678a55b3
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -196,6 +196,8 @@ spec:
               fieldPath: metadata.name
         - name: PARTI_ADVERTISE_ADDRESS
           value: $(PARTI_NAME).orders-peers.shop.svc:5101
+        - name: PARTI_UNHEALTHY_FAILOVER_MS
+          value: '4000'
         ports:
         - name: parti-peer
           containerPort: 5101

@@ -268,7 +268,7 @@ metadata:
     app.kubernetes.io/component: members
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: d9409718456e2b4d
+    parti.dev/spec-hash: 4d78b31e1415bd6a
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -340,6 +340,8 @@ spec:
               fieldPath: metadata.name
         - name: PARTI_ADVERTISE_ADDRESS
           value: $(PARTI_NAME).orders-peers.shop.svc:5101
+        - name: PARTI_UNHEALTHY_FAILOVER_MS
+          value: '4000'
         - name: PARTI_PARKED_MESSAGES_MAX
           value: '90000'
         - name: PARTI_DRAIN_TOKEN

@@ -179,7 +179,7 @@ metadata:
     app.kubernetes.io/component: members
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: 40b46f665af4ef78
+    parti.dev/spec-hash: 690b3ead4c3c4cab
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -226,6 +226,8 @@ spec:
               fieldPath: metadata.name
         - name: PARTI_ADVERTISE_ADDRESS
           value: $(PARTI_NAME).orders-peers.shop.svc:5101
+        - name: PARTI_UNHEALTHY_FAILOVER_MS
+          value: '4000'
         ports:
         - name: parti-peer
           containerPort: 5101
