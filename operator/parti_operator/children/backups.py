@@ -134,6 +134,21 @@ def restore_mark(restore: Restore | None) -> str:
     return "" if restore is None else digest(restore.hashed)
 
 
+def _backup_volume(pod: dict[str, Any], claim: str) -> str:
+    """Return the volume with the claim, or for an upload, and add it if the pod lacks it.
+
+    The kubelet may never start a pod that has one claim in two volumes.
+    """
+    for volume in pod["volumes"]:
+        if volume.get("persistentVolumeClaim", {}).get("claimName") == claim:
+            return str(volume["name"])
+    of_claim = {"persistentVolumeClaim": {"claimName": claim, "readOnly": True}}
+    pod["volumes"].append(
+        {"name": names.BACKUP_VOLUME, **(of_claim if claim else {"emptyDir": {}})}
+    )
+    return names.BACKUP_VOLUME
+
+
 def add_restore(template: dict[str, Any], restore: Restore) -> None:
     """Point the sidecar of a pod template to the backup, with its volume or its credentials."""
     pod = template["spec"]
@@ -148,10 +163,7 @@ def add_restore(template: dict[str, Any], restore: Restore) -> None:
         # variable, this URL is expanded in the same way.
         sidecar["env"].insert(0, {"name": variable, "value": restore.url})
     else:
-        claim = {"persistentVolumeClaim": {"claimName": restore.claim, "readOnly": True}}
-        volume = claim if restore.claim else {"emptyDir": {}}
-        pod["volumes"].append({"name": names.BACKUP_VOLUME, **volume})
-        mount = {"name": names.BACKUP_VOLUME, "mountPath": names.BACKUP_MOUNT}
+        mount = {"name": _backup_volume(pod, restore.claim), "mountPath": names.BACKUP_MOUNT}
         sidecar["volumeMounts"].append({**mount, "readOnly": True} if restore.claim else mount)
         path = f"{names.BACKUP_MOUNT}/{restore.path}"
         sidecar["env"] += plain_variables([(variable, path)])

@@ -123,7 +123,7 @@ def after(roll, new, old):
         ((BAD, {"failing_keys": 10}), BUSY | {"failing_keys": 22}, ALL_FAIL, {}, False),
         ((BAD, {"failing_keys": 10}), BUSY | {"failing_keys": 23}, ALL_FAIL, {}, True),
         ((BAD, {}), BAD | versions(Cart=2), versions(Cart=1), {}, False),
-        ((BAD, {}), BAD, {}, {"spec": {}}, False),
+        ((BAD, {}), BAD, {}, {"spec": {"rollingUpdate": {"holdOnErrors": False}}}, False),
         ((BAD, {}), BAD, {}, SKIPPED, False),
         ((DOWN, UP), DOWN, DOWN, {}, True),
         ((DOWN, UP), UP | NONE_YET, UP, {}, False),
