@@ -28,6 +28,7 @@ _ORDER = (
     "test_shared_operator.py",
     "test_adoption.py",
     "test_webhooks.py",
+    "test_edited_children.py",
     "test_replicas_handover.py",
     # These need no images, which are built meanwhile.
     "test_kustomize.py",
@@ -38,6 +39,7 @@ _ORDER = (
     "test_upgrade.py",
     "test_upgrade_servers.py",
     "test_upgrade_tls.py",
+    "test_upgrade_refusals.py",
     "test_watch_nodes.py",
     "test_manual.py",
     "test_to_production.py",
@@ -45,6 +47,7 @@ _ORDER = (
     "test_applications.py",
     "test_backup.py",
     "test_lost_namespace.py",
+    "test_kept_state.py",
     "test_pushed_images.py",
     "test_gateway.py",
     "test_stops.py",

@@ -13,7 +13,7 @@ from tests.released.programs import LAST_RELEASE, released_tree
 
 
 @contextmanager
-def released_fleet(cluster, api, images, table, tmp_path_factory, *, watches_all=True):
+def released_fleet(cluster, api, images, table, tmp_path_factory, *options, watches_all=True):
     """Yield the released operator and two empty namespaces, in place of any other installation."""
     testbed = cluster.nodes()  # skips unless on a testbed: never empty a user's cluster
     operator = Installation(cluster.kubectl, api, images)
@@ -30,7 +30,7 @@ def released_fleet(cluster, api, images, table, tmp_path_factory, *, watches_all
         found = Fleet(cluster.kubeconfig, operator, former, *worlds)
         listed = ",".join(each.kubectl.namespace for each in worlds)
         watch = "all=true" if watches_all else f"namespaces={{{listed}}}"
-        values = (f"--set=watch.{watch}", "--set=injection.enabled=true")
+        values = (f"--set=watch.{watch}", "--set=injection.enabled=true", *options)
         found.helm("install", "parti", source / "charts" / "parti", "--create-namespace", *values)
         try:
             yield found, *worlds

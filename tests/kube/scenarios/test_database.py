@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import json
+import time
+
 import pytest
 
 from parti_operator import names
 from tests.kube.scenarios.clients import DEADLINE_S, assert_all_succeed
 from tests.kube.scenarios.counters import entities, start_counters, url_secret
+from tests.kube.scenarios.objects import NAME, SIDECAR
 from tests.kube.testbed.api import condition
 
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.timeout(900)]
 OF_PODS = "FROM pg_stat_activity WHERE usename = 'shop'"
+OUTAGE_S = 15.0  # well beyond the default of unhealthyFailover
 DISCONNECT = f"SELECT pg_terminate_backend(pid) {OF_PODS}"
 
 
@@ -21,6 +26,12 @@ def _called(harness, counter_image, database):
 
 def uids(harness):
     return {pod["metadata"]["uid"] for pod in harness.pods()}
+
+
+def epochs(harness):
+    command = ("parti", "partitions", "--output=json")
+    said = json.loads(harness.kubectl.exec(f"{NAME}-0", *command, container=SIDECAR))
+    return [(row["owner_name"], row["epoch"]) for row in said["partitions"]]
 
 
 def wait_for_database_problem(harness):
@@ -67,11 +78,14 @@ def test_a_rotated_password_is_used_without_a_restart(harness, database, record_
 
 
 def test_a_later_outage_degrades_the_cluster_and_leaves_its_pods_ready(harness, database):
-    processes = harness.processes()
+    harness.wait_whole(DEADLINE_S)
+    processes, before = harness.processes(), epochs(harness)
     database.sql("ALTER ROLE shop NOLOGIN")
     database.sql(DISCONNECT)
     assert "not permitted to log in" in wait_for_database_problem(harness)
+    ends_s = time.monotonic() + OUTAGE_S
+    harness.wait("a lasting outage", lambda: time.monotonic() >= ends_s)
     assert [condition(pod, "Ready") for pod in harness.pods()] == ["True"] * 3
     database.sql("ALTER ROLE shop LOGIN")
     harness.wait_whole(DEADLINE_S)
-    assert harness.processes() == processes
+    assert (harness.processes(), epochs(harness)) == (processes, before)

@@ -76,6 +76,7 @@ def assert_completes_despite_errors(harness, release, *arguments):
     seen = release(*arguments, **HOLD)
     assert (seen.error, seen.replaced) == ("", PODS)
     assert (outcomes(harness.kubectl, "load") - before)["HandlerFailed"] > 10
+    return seen
 
 
 def test_pods_that_are_70_percent_busy_fail_no_request(harness, release, record_property):
@@ -85,6 +86,7 @@ def test_pods_that_are_70_percent_busy_fail_no_request(harness, release, record_
     record_property("requests", dict(counted))
     record_property("most partitions of a pod", seen.peak)
     assert (seen.error, seen.replaced, set(counted)) == ("", PODS, {"ok"}), (seen, counted)
+    assert not seen.holds
     assert seen.peak <= 1.1 * PARTITIONS / (PODS - 1) + 1
 
 
@@ -106,7 +108,7 @@ def test_a_release_completes_during_an_outage_of_the_database(harness, release, 
     assert not release("three", DATABASE).error
     database.sql("ALTER ROLE shop NOLOGIN")
     try:
-        assert_completes_despite_errors(harness, release, "four", DATABASE)
+        assert not assert_completes_despite_errors(harness, release, "four", DATABASE).holds
     finally:
         database.sql("ALTER ROLE shop LOGIN")
 
