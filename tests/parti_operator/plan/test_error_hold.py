@@ -11,12 +11,13 @@ from parti_operator.observed import RolloutSlot
 from parti_operator.plan import plan
 from parti_operator.plan.model.pod_health import updated_members
 from parti_operator.plan.model.rollout_order import RolloutState
+from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.rollout import waits
 from parti_operator.plan.rollout.rolling import plan_rolling
 from tests.parti_operator.kstatus import verdict
 from tests.parti_operator.plan.model_operator import run, settle
 from tests.parti_operator.plan.model_workload import Loaded
-from tests.parti_operator.plan.observations import UID, member, pod, sidecar, state
+from tests.parti_operator.plan.observations import NOW_MS, UID, member, pod, sidecar, state
 from tests.parti_operator.plan.release_checks import FREEZE, FROZEN
 
 HOLD = {"rollingUpdate": {"holdOnErrors": True}}
@@ -30,12 +31,13 @@ def versions(**kinds):
     return {"entity_versions": kinds}
 
 
-def status_with(new, old, last_exit="", **changes):
+def status_with(new, old, last_exit="", ready_since="", **changes):
     """Return `status.roll` with these reports of the new pod, and of one of two old ones."""
     sidecars = {"orders-0": sidecar(0, failing_keys=None), "orders-1": sidecar(1, **QUIET | old)}
     if new is not None:
         sidecars["orders-2"] = sidecar(2, **QUIET | new)
-    pods = (pod(0, revision="old"), pod(1, revision="old"), pod(2, last_exit=last_exit))
+    updated = pod(2, last_exit=last_exit, ready_since=ready_since)
+    pods = (pod(0, revision="old"), pod(1, revision="old"), updated)
     return plan_rolling(state(pods=pods, sidecars=sidecars, **{"spec": HOLD, **changes})).status
 
 
@@ -88,6 +90,12 @@ def test_the_status_names_the_pod_and_its_counts_and_does_not_change_with_each_c
 def test_a_new_pod_that_does_not_answer_delays_the_roll_but_begins_no_hold():
     waiting = status_with(None, {})
     assert (waiting["cause"], "errorHold" in waiting) == ("ErrorsUnreported", False)
+
+
+@pytest.mark.parametrize(("ready_s", "cause"), [(2, "ErrorsUnreported"), (11, "Errors")])
+def test_a_feed_that_is_still_connecting_delays_the_roll_but_begins_no_hold(ready_s, cause):
+    roll = status_with(DOWN, UP, ready_since=as_text(NOW_MS - ready_s * 1000))
+    assert (roll["cause"], "errorHold" in roll) == (cause, cause == "Errors")
 
 
 ALL_FAIL = {"failing_keys": 40, "calls": 100, "failed_calls": 100}

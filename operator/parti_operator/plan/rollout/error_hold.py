@@ -38,6 +38,7 @@ from parti_operator.plan.model.roll_record import FAILED_PERCENT_MIN, ErrorHold,
 from parti_operator.plan.rollout.stopping import is_on_trial
 
 FAILING_KEYS_MIN = 3  # beyond twice those of the worst old pod
+CONNECT_MS = 10_000  # a ready pod's feeds get this long to reach their brokers
 
 _Reports = list[tuple[SidecarSeen, int]]  # each with its member's weight
 
@@ -75,10 +76,15 @@ def held_by_errors(state: ClusterState, _going: tuple[int, ...]) -> str:
 
 
 def unreported_errors(state: ClusterState, _going: tuple[int, ...]) -> str:
-    """Return a message that names a healthy new pod whose sidecar has not answered, or ""."""
-    for member in updated_members(state) if _reports_to_compare(state) else ():
-        if member.name not in state.observed.sidecars and is_healthy(state, state.ordinal(member)):
+    """Return a message that names a healthy new pod that cannot be judged yet, or ""."""
+    old = _reports_to_compare(state)
+    for member in updated_members(state) if old else ():
+        if not is_healthy(state, state.ordinal(member)):
+            continue
+        if (own := state.observed.sidecars.get(member.name)) is None:
             return f"holdOnErrors: {member.name} does not report its errors"
+        if feeds := _unreached_feeds(own, old):
+            return f"holdOnErrors: {member.name} is connecting the feed {feeds[0]}"
     return ""
 
 
@@ -108,8 +114,7 @@ def _new_hold(state: ClusterState, member: MemberSeen, old: _Reports) -> ErrorHo
         return None
     keys = [(seen.failing_keys or 0, max(1, member.capacity / max(1, each))) for seen, each in old]
     limit = ceil(FAILING_KEYS_MIN + 2 * max(count * factor for count, factor in keys))
-    reached = {feed for seen, _ in old for feed in seen.feeds_connected}
-    if feeds := tuple(sorted(own.feeds_disconnected & reached)):
+    if feeds := () if _is_starting(state, member) else _unreached_feeds(own, old):
         listed = ", ".join(f"the feed {feed}" for feed in feeds)
         text = f"cannot reach the broker of {listed}, which old pods reach"
     elif _fails(own, limit):
@@ -124,6 +129,17 @@ def _new_hold(state: ClusterState, member: MemberSeen, old: _Reports) -> ErrorHo
         return None
     calls_min = _calls_min(own, old, limit) if _fails(own, limit) else 0
     return ErrorHold(member.name, f"holdOnErrors: {member.name} {text}", limit, feeds, calls_min)
+
+
+def _unreached_feeds(own: SidecarSeen, old: _Reports) -> tuple[str, ...]:
+    reached = {feed for seen, _ in old for feed in seen.feeds_connected}
+    return tuple(sorted(own.feeds_disconnected & reached))
+
+
+def _is_starting(state: ClusterState, member: MemberSeen) -> bool:
+    """Return whether the pod is so new that its feeds report their first attempt to connect."""
+    pod = state.pods[state.ordinal(member)]
+    return not pod.ready or (bool(pod.ready_since) and state.since_ms(pod.ready_since) < CONNECT_MS)
 
 
 def _calls_min(own: SidecarSeen, old: _Reports, keys_limit: int) -> int:
