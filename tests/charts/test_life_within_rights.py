@@ -35,8 +35,7 @@ _WATCHED = {"get", "list", "watch"}  # the verbs that a cached watch needs
 # Permissions that this scenario does not use, and their purpose.
 _NOT_SHOWN: set[Right] = {
     ("parti.dev", "particlusters/finalizers", "update"),  # checked by some API servers
-    ("", "persistentvolumeclaims", "delete"),  # a member that was lost with its node
-    ("", "pods", "delete"),
+    ("", "pods", "delete"),  # of a member that was lost with its node
     ("", "services", "delete"),  # after a Service is renamed
     ("policy", "poddisruptionbudgets", "delete"),
     ("", "secrets", "patch"),  # to renew a certificate

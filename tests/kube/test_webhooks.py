@@ -31,6 +31,8 @@ NAMES = {
     "CronJob": names.backup_job("orders"),
     CLAIM.name: names.data_claim("orders", 0),
 }
+# With `backup` from the start, the first pod would look for backups, and then be evicted.
+_AT_CREATION = {field: SPEC[field] for field in SPEC.keys() - {"backup"}}
 _SCHEMA = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
 POD_MONITORS = {
     "apiVersion": "apiextensions.k8s.io/v1",
@@ -77,6 +79,10 @@ class Row:
             and (resource := each["objectRef"]["resource"]) in (*CHILDREN, "pods")
         ]
 
+    def is_bootstrapped(self):
+        self.run_pods()
+        return "clusterID" in self.get(PARTI_CLUSTER.name).get("status", {})
+
     def is_settled(self):
         self.run_pods()
         cluster = self.get(PARTI_CLUSTER.name)
@@ -122,11 +128,15 @@ def rows(control_plane):
         control_plane.kubectl.apply(*(webhook(name, client, name) for name in WEBHOOKS))
         with leading(control_plane, OPERATOR, resyncs_often=False):
             for name in WEBHOOKS:
-                cluster = particluster(control_plane.kubectl.within(name), **SPEC)
+                cluster = particluster(control_plane.kubectl.within(name), **_AT_CREATION)
                 control_plane.call("POST", path_of(PARTI_CLUSTER, name), cluster)
             for row in found.values():
                 wait_for(lambda row=row: row.get("StatefulSet"), WAIT_S, "the StatefulSet")
                 row.run_pods()
+            for row in found.values():
+                wait_for(row.is_bootstrapped, WAIT_S, "the bootstrap")
+                later = {"spec": {"backup": SPEC["backup"]}}
+                control_plane.call("PATCH", row.path(PARTI_CLUSTER.name), later)
             yield found
 
 

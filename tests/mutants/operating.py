@@ -428,7 +428,7 @@ OPERATING: Final = (
         "a child that another client has just created is taken over",
         "parti_operator/reconcile/act.py",
         "Actor._apply_child",
-        "live = await self._kube.apply(child, force=exists)",
+        "live = await self._kube.apply(child, force=False)",
         "live = await self._kube.apply(child, force=True)",
         (_ACT + "a_child_that_another_client_just_created_is_not_taken_over",),
     ),

@@ -32,7 +32,7 @@ def template(image: str = "app:1") -> Object:
 
 SPEC = {
     "template": template(),
-    "networkPolicy": {"enabled": True},
+    "networkPolicy": {"enabled": True, "from": []},  # an idle cluster then lists no other policies
     "backup": {"schedule": "@daily", "claimName": "backups"},
     "storage": {"labels": {"tier": "gold", "backup": "daily"}},
 }

@@ -159,6 +159,7 @@ STORIES = {
     **{f"{verb} {plural}": creation for verb in ("get", "apply") for plural in CHILDREN},
     **{f"list {plural}": creation for plural in ("pods", CLAIM.plural, "configmaps", "services")},
     **{f"delete {plural}": cleanup for plural in CHILDREN[1:]},
+    "list networkpolicies": creation,
     "get particlusters": creation,
     "merge particlusters/status": creation,
     "get secrets": creation,

@@ -70,8 +70,9 @@ def deploy(harness, image, *, port=8080, port_name="web", has_gateway=False):
 def _settled(replicas: int, *, on_delete: bool, has_gateway: bool) -> bytes:
     backup = {"schedule": "0 3 * * *", "claimName": "backups"}
     policy = {"enabled": True}
-    harness = Loaded(replicas=replicas, partitions=40, backup=backup, networkPolicy=policy)
+    harness = Loaded(replicas=replicas, partitions=40, networkPolicy=policy)
     settle(harness)
+    harness.edit(backup=backup)  # the model has no first pod that looks for backups
     harness.cluster.moves_per_tick = 15
     first = harness.current_revision
     deploy(harness, SERVED, has_gateway=has_gateway)
