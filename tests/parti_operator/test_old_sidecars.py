@@ -80,3 +80,27 @@ def test_the_grpcio_peer_server_is_refused(given):
     with pytest.raises(InvalidSpecError, match=r"env\[0\].*PARTI_PEER_SERVER"):
         cluster_spec(sidecar={"env": [{"name": "PARTI_PEER_SERVER", **given}]})
     cluster_spec(sidecar={"env": [{"name": "PARTI_PEER_SERVER", "value": "builtin"}]})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("value", ["always", "Always"])
+def test_the_busy_rule_always_is_refused_and_the_pods_stay(value):
+    rig = Rig()
+
+    def busy_rule(given):
+        return {"env": [{"name": "PARTI_WORKER_BUSY_RULE", "value": given}]}
+
+    async def script():
+        run = await rig.operator()
+        rig.create(sidecar=busy_rule("prompt"))
+        await rig.until(lambda: rig.is_settled(3), "ready")
+        await run.end()
+        before = str([*rig.kube.all(POD), *rig.kube.all(STATEFUL_SET)])
+        rig.change(sidecar=busy_rule(value))
+        await rig.operator(image=NEW_IMAGE)
+        await asyncio.sleep(100)
+        assert str([*rig.kube.all(POD), *rig.kube.all(STATEFUL_SET)]) == before
+        assert degraded(rig.status())["reason"] == "InvalidSpec"
+        assert "PARTI_WORKER_BUSY_RULE" in degraded(rig.status())["message"]
+
+    rig.play(script)

@@ -241,6 +241,17 @@ def _peer_server_is_builtin(cluster: ClusterSpec) -> list[Problem]:
     ]
 
 
+def _busy_rule_is_not_always(cluster: ClusterSpec) -> list[Problem]:
+    """Reject the busy rule `always` of 0.14, with which a new pod's sidecar would not start."""
+    text = "PARTI_WORKER_BUSY_RULE=always is no longer supported: remove it, or set it to prompt"
+    return [
+        Problem(f"spec.sidecar.env[{at}].value", text)
+        for at, row in enumerate(cluster.sidecar.env)
+        if row.get("name") == "PARTI_WORKER_BUSY_RULE"
+        and str(row.get("value")).strip().lower() == "always"
+    ]
+
+
 _RULES: tuple[Rule, ...] = (
     _name_fits,
     _names_are_apart,
@@ -259,6 +270,7 @@ _RULES: tuple[Rule, ...] = (
     _variables_are_free,
     _variables_are_distinct,
     _peer_server_is_builtin,
+    _busy_rule_is_not_always,
 )
 
 
