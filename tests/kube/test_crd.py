@@ -116,6 +116,40 @@ def test_it_is_scaled_by_its_subresource_within_its_bounds(place: Kubectl) -> No
     assert "greater than or equal to 1" in refusal
 
 
+def test_a_running_gateway_needs_no_statement_on_stale_state(place: Kubectl) -> None:
+    """A resource that was stored before the rule can be changed, scaled and given a status."""
+    gateway = {"port": 8080, "routes": [{"path": "/docs/{key}"}]}
+    stated = _document({"gateway": gateway | {"noStaleState": True}}, "running")
+    unstated = _document({"gateway": gateway}, "running")
+    patch = ("patch", RESOURCE, "running", "--type=merge", "-p")
+    apply = ("apply", "--server-side", "--force-conflicts", "--filename=-")
+    place(*apply, given=stated)
+    assert "noStaleState" in place.refused(*apply, given=unstated)
+    place(*patch, '{"status": {"observedGeneration": 1}}', "--subresource=status")
+    place(*apply, given=unstated)
+    assert "noStaleState" not in place.json(RESOURCE, "running")["spec"]["gateway"]
+
+    place("replace", "--filename=-", given=unstated)
+    place(*patch, '{"spec": {"gateway": {"port": 8081}}}')
+    place("scale", RESOURCE, "running", "--replicas=5")
+    place(*patch, '{"status": {"observedGeneration": 4}}', "--subresource=status")
+    found = place.json(RESOURCE, "running")
+    assert (found["spec"]["replicas"], found["status"]["observedGeneration"]) == (5, 4)
+
+
+def test_the_most_and_longest_routes_can_be_compared(place: Kubectl) -> None:
+    """The rule on a route's key compares all pairs, within the API server's limit of cost."""
+    schema = crd.schema()["properties"]["spec"]["properties"]["gateway"]["properties"]["routes"]
+    fields = schema["items"]["properties"]
+    path = "/".ljust(fields["path"]["maxLength"], "a")
+    headers = [str(n).rjust(fields["header"]["maxLength"], "x") for n in range(schema["maxItems"])]
+    routes = [{"path": path, "header": header} for header in headers]
+    gateway = {"port": 8080, "noStaleState": True, "routes": routes}
+    place("create", "--filename=-", given=_document({"gateway": gateway}, "routed"))
+    changed = gateway | {"routes": routes[::-1]}
+    place("replace", "--filename=-", given=_document({"gateway": changed}, "routed"))
+
+
 def test_a_split_can_be_reverted_until_it_has_begun(place: Kubectl) -> None:
     place("create", "--filename=-", given=_document({"partitions": 256}, "split"))
     patch = ("patch", RESOURCE, "split", "--type=merge", "-p")
