@@ -311,8 +311,10 @@ async def test_a_sidecar_that_returns_with_older_revisions_is_followed(
     app: App, sidecar: FakeSidecar, eventually: Eventually
 ) -> None:
     empty = b"".join(sidecar.store.store.freeze())
-    for name in "abc":
-        await app.items.add(name)
+    # This client ends first, because the restored store gives its session's id to the next one.
+    async with parti.Client(sidecar.address) as client:
+        for name in "abc":
+            await client.items("tenants").add(name)
     await eventually(lambda: len(app.running) == 3)
     await sidecar.stop()
     await eventually(lambda: not app.running)
