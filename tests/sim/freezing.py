@@ -29,7 +29,7 @@ class Freezing:
         self._sim = sim
         self._rng = rng
 
-    def during(self, operation: Callable[[Process, Worker], bool]) -> bool:
+    def during(self, operation: Callable[[Freezing, Process, Worker], bool]) -> bool:
         """Begin the operation at an owner, and freeze its worker after a few steps."""
         owners = self._sim.raft_checks.canon.table.owner
         fit = [
@@ -43,7 +43,7 @@ class Freezing:
         process, worker = self._rng.choice(fit)
         steps = self._rng.choice(STEPS)
         worker.on_step = partial(self._count_down, worker, steps)
-        return operation(process, worker)
+        return operation(self, process, worker)
 
     def _count_down(self, worker: Worker, steps: int) -> None:
         sim = self._sim
@@ -88,3 +88,12 @@ class Freezing:
         machine.crash(power=False)
         sim.timeline.after(self._rng.randint(*QUICK_RESTART_US), machine.start)
         return True
+
+
+# The operations, by their names in a plan's disruptions.
+FREEZES: Final = {
+    "freeze in move": Freezing.move_and_drop,
+    "freeze in handover": Freezing.move,
+    "freeze in replacement": Freezing.replacement,
+    "freeze in restart": Freezing.restart,
+}

@@ -21,7 +21,7 @@ from parti_shard.state_machine.commands import (
 from parti_sidecar.storage.base import DiskFull, WriteFailed
 from tests.sim.actors import Actor
 from tests.sim.applications import WorkerBehaviour
-from tests.sim.freezing import Freezing
+from tests.sim.freezing import FREEZES, Freezing
 from tests.sim.machine import Machine
 from tests.sim.plan import draw_policy
 from tests.sim.process import Process
@@ -42,7 +42,6 @@ class Nemesis:
     def __init__(self, sim: Simulation) -> None:
         self.sim = sim
         self.rng = sim.fork_rng("troubles")  # part of the seed: renaming it changes every run
-        self._freezing = Freezing(sim, self.rng)
         self._lost: set[MemberId] = set()  # members whose disk is gone
         self._mover: Machine | None = None
         self._flapping = False
@@ -63,7 +62,9 @@ class Nemesis:
 
     def _draw(self) -> None:
         name = self.rng.choice(self.sim.plan.disruptions)
-        if _DISRUPTIONS[name](self):
+        operation = FREEZES.get(name)
+        freezing = Freezing(self.sim, self.rng)
+        if freezing.during(operation) if operation else _DISRUPTIONS[name](self):
             self.sim.counts["fault: " + name] += 1
             self.sim.note(f"-- {name}")
 
@@ -422,18 +423,6 @@ class Nemesis:
         if operation is not None:
             process.after(silence_us + self.rng.randint(MS, ttl_us // 3), operate)
         return self._freeze([worker], (silence_us, silence_us + ttl_us))
-
-    def freeze_in_move(self) -> bool:
-        return self._freezing.during(self._freezing.move_and_drop)
-
-    def freeze_in_handover(self) -> bool:
-        return self._freezing.during(self._freezing.move)
-
-    def freeze_in_replacement(self) -> bool:
-        return self._freezing.during(self._freezing.replacement)
-
-    def freeze_in_restart(self) -> bool:
-        return self._freezing.during(self._freezing.restart)
 
     def client_crash(self) -> bool:
         machine = self._machine()
