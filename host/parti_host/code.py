@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import hashlib
 import logging
-import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from typing import Any, Final
 
@@ -34,7 +32,7 @@ from parti.entities._hosting import (
     Turn,
     answer,
     entity_limits,
-    pack,
+    id_for_calls,
     receipt_id,
     state_within_limit,
     to_json,
@@ -70,7 +68,9 @@ class RemoteCode:
         losses: Losses,
         now_ms: Callable[[], int],
         timeout_s: float,
+        shared_calls_only: Callable[[], bool],
     ) -> None:
+        self._shared_calls_only = shared_calls_only
         self.kinds = {x: RemoteKind(x, entry) for x, entry in application.manifest.kinds.items()}
         self._application = application
         self._reads = reads
@@ -101,8 +101,11 @@ class RemoteCode:
             await turn.prepare_erasure(cell)
         try:
             reply = within_limit(_reply(line), "answer", effect.answer_bytes_max)
+            turn.erases = bool(line.erased)
             for reminder in line.reminders or ():
                 read_reminder(turn, reminder, target.kind, now_ms)
+            if turn.unnamed:
+                await turn.check_reminders(effect)
             for tell in line.tells or ():
                 read_tell(turn, tell, self.kinds, now_ms)
             deleted = line.deleted or line.erased
@@ -166,7 +169,8 @@ class RemoteCode:
     ) -> bytes:
         call.on_first_call()  # the host cannot see whether the method calls other entities
         depth, title = call.call.depth, target.method.title
-        more = b',"id":"%b","depth":%d' % (_nested_id(call), depth)
+        base = id_for_calls(call, shared_calls_only=self._shared_calls_only())
+        more = b',"id":"%b","depth":%d' % (base, depth)
         # The runtime interrupts the call at its deadline, so the job's own timeout must be later.
         job = _job(cell, state, target, call, self._now_ms(), more, call.timeout_s + 0.05)
         job.rank = 1 + entity_limits.DEPTH_MAX - depth
@@ -251,7 +255,14 @@ class HostWorker(EntityWorker):
     def _code(self, _kinds: tuple[type[Entity], ...], turn_timeout_s: float) -> Code:
         self._timeout_s, common = turn_timeout_s, self._common
         losses = Losses(self._save, common.counts, common.now_ms)
-        return RemoteCode(self._application, self._reads, losses, common.now_ms, turn_timeout_s)
+        return RemoteCode(
+            self._application,
+            self._reads,
+            losses,
+            common.now_ms,
+            turn_timeout_s,
+            self._shared_calls_only,
+        )
 
     async def _serve(self) -> None:
         try:
@@ -315,19 +326,6 @@ def _pass_chunk(job: Job, turn: Turn, chunk: Raw) -> None:
     if turn.on_chunk is not None:
         job.repeatable = False
         turn.on_chunk(b"%b%b}" % (OK, chunk))
-
-
-def _nested_id(shared: SharedCall) -> bytes:
-    """Return the id from which a shared call's own calls derive theirs; a repeat gets the same."""
-    call = shared.call
-    if call.id == "":
-        return _random_id()
-    origin = pack((call.call, shared.key, str(call.id)))
-    return hashlib.blake2b(origin, digest_size=16).hexdigest().encode()
-
-
-def _random_id() -> bytes:
-    return os.urandom(16).hex().encode()
 
 
 def _reply(line: Line) -> bytes:

@@ -15,6 +15,7 @@ from parti.entities._hosting import (
     add_tell,
     checked_name,
     checked_span_ms,
+    delay_ms,
     pack,
 )
 from parti_host.kinds import RemoteKind
@@ -44,7 +45,7 @@ def read_reminder(turn: Turn, reminder: Reminder, kind: RemoteKind, now_ms: int)
     else:
         at_ms, every_ms = _times_ms(reminder, now_ms)
         plan = Plan(method, at_ms, args, every_ms=every_ms)
-    add_reminder(turn, name, plan)
+    add_reminder(turn, name, plan, unnamed=not reminder.name)
 
 
 def _times_ms(reminder: Reminder, now_ms: int) -> tuple[int, int]:
@@ -53,7 +54,7 @@ def _times_ms(reminder: Reminder, now_ms: int) -> tuple[int, int]:
     if reminder.every_ms and every_ms < 1:
         raise ValueError("the period of a reminder must be at least a millisecond")
     if reminder.at_ms is not None:
-        return max(0, now_ms + checked_span_ms(reminder.at_ms - now_ms, "delay")), every_ms
+        return max(0, now_ms + delay_ms(reminder.at_ms - now_ms)), every_ms
     if not every_ms:
         raise ValueError(f"the reminder {reminder.method} needs `at_ms`, `every_ms` or `cron`")
     return now_ms + every_ms, every_ms

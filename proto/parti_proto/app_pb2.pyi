@@ -546,12 +546,14 @@ class SidecarFrame(_message.Message):
     def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., lease: _Optional[_Union[Lease, _Mapping]] = ..., assign: _Optional[_Iterable[_Union[Assign, _Mapping]]] = ..., deliver: _Optional[_Union[Deliver, _Mapping]] = ..., cancel: _Optional[_Iterable[_Union[Cancel, _Mapping]]] = ..., revoke: _Optional[_Iterable[_Union[Revoke, _Mapping]]] = ..., closed: _Optional[str] = ..., closed_reason: _Optional[_Union[_errors_pb2.Reason, str]] = ..., memory: _Optional[_Union[MemoryPiece, _Mapping]] = ..., prepare: _Optional[_Iterable[_Union[Prepare, _Mapping]]] = ...) -> None: ...
 
 class Lease(_message.Message):
-    __slots__ = ("until_boottime_ms", "written_boottime_ms")
+    __slots__ = ("until_boottime_ms", "written_boottime_ms", "shared_calls_only")
     UNTIL_BOOTTIME_MS_FIELD_NUMBER: _ClassVar[int]
     WRITTEN_BOOTTIME_MS_FIELD_NUMBER: _ClassVar[int]
+    SHARED_CALLS_ONLY_FIELD_NUMBER: _ClassVar[int]
     until_boottime_ms: int
     written_boottime_ms: int
-    def __init__(self, until_boottime_ms: _Optional[int] = ..., written_boottime_ms: _Optional[int] = ...) -> None: ...
+    shared_calls_only: bool
+    def __init__(self, until_boottime_ms: _Optional[int] = ..., written_boottime_ms: _Optional[int] = ..., shared_calls_only: _Optional[bool] = ...) -> None: ...
 
 class Assign(_message.Message):
     __slots__ = ("partition", "epoch", "partitions", "former_partitions", "ancestors", "memory_follows")

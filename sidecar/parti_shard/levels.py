@@ -58,12 +58,14 @@ LEVELS: Final = {
             "partitions return to a member that has restarted",
         ),
     ),
+    6: Level("0.15", ("entity workers refuse the turns that shared methods call",)),
 }
 NEWEST_LEVEL: Final = max(LEVELS)
 ANNOUNCED_MOVES_LEVEL: Final = 3  # also of the policy's `move_patience_ms` and `load_by`
 QUIET_LEARNERS_LEVEL: Final = 4
 NODES_LEVEL: Final = 5
 FORMER_OWNERS_LEVEL: Final = 5
+SHARED_CALLS_ONLY_LEVEL: Final = 6
 
 
 def program_for(level: int) -> str:

@@ -16,7 +16,6 @@ from examples.tickets import tickets
 from examples.tickets.tickets import BOX_OFFICE, FINAL, Account, Order, RejectedError, Show
 from parti.entities.testing import Sandbox
 from parti_cli.dev.cluster import DevCluster
-from tests.examples import tickets_without_a_tell
 from tests.manual.pages import ROOT
 from tests.manual.terminal import follow
 from tests.parti.entities.tapped import select
@@ -153,15 +152,6 @@ async def test_seats_and_money_add_up_while_members_come_and_go(seed, tmp_path, 
     assert broken == {}
     assert ends.total() >= ORDERS_MIN
     assert set(ends) == set(FINAL)
-
-
-@pytest.mark.long
-@pytest.mark.process
-@pytest.mark.external
-@pytest.mark.timeout(600)
-async def test_a_call_from_a_shared_method_leaves_orders_open(tmp_path, monkeypatch):
-    _, broken = await sell(tickets_without_a_tell, 0, tmp_path, monkeypatch)
-    assert {status for _, status in broken["open orders"]} == {"holding"}
 
 
 @pytest.mark.process

@@ -185,13 +185,13 @@ ENTITIES: Final = (
         (_CALLS + "a_slow_second_load_does_not_undo_a_turn",),
     ),
     Mutant(
-        "ids-not-derived",
-        "a repeated shared call repeats its effects",
+        "shared-method-calls-turn",
+        "a move cuts a transfer in a shared method in half",
         "parti/entities/_model/proxy.py",
-        "_derive",
-        'if not call.id and outer.call.id != "":',
+        "_nest",
+        "if not method.shared:",
         "if False:",
-        (_CALLS + "a_chain_interrupted_by_a_move_is_retried_without_a_second_effect",),
+        ("tests/parti/entities/test_inner_calls.py::test_a_shared_method_can_call_no_turn",),
     ),
     Mutant(
         "ancestor-not-fenced",

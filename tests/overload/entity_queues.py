@@ -175,7 +175,7 @@ class Stock(parti.Entity, name="Log"):  # as the application of the host's tests
 class Checkout(parti.Entity):
     @parti.shared
     async def buy(self, number: int) -> None:
-        await self.entity(Stock, "stock", timeout=PLAIN_S).take(number)
+        await self.entity(Stock, "stock", timeout=PLAIN_S).count(number)
 
 
 class Entity(Queue):
@@ -216,20 +216,6 @@ class Entity(Queue):
             self.ends[number](outcome, error.reason.name)
         else:
             self.ends[number](ANSWERED)
-
-
-class Nested(Entity):
-    """Shared methods of many entities, which all call one entity."""
-
-    in_order_up_to = 0
-
-    @classmethod
-    def patches(cls):
-        """Make the inner call's long timeout the default, which inherits the outer deadline."""
-        return [*super().patches(), (proxy, "CALL_TIMEOUT_S", PLAIN_S)]
-
-    def ask(self, number, timeout_s):
-        return Proxy(self.sidecar, Checkout, str(number % 16), None, timeout_s).buy(number)
 
 
 class Hosted(Entity):
@@ -278,10 +264,16 @@ class RoutedToHost(Routed, Hosted):
     """The entity is written in another language."""
 
 
-class RoutedNested(Nested):
+class RoutedNested(Entity):
     """Shared methods and their calls, which pass through the same window of an origin."""
 
     window, credits, _routers = 8, 1_024, None
+    in_order_up_to = 0
+
+    @classmethod
+    def patches(cls):
+        """Make the inner call's long timeout the default, which inherits the outer deadline."""
+        return [*super().patches(), (proxy, "CALL_TIMEOUT_S", PLAIN_S)]
 
     def worker(self):
         async def send(**message):
@@ -297,5 +289,5 @@ class RoutedNested(Nested):
         return Proxy(self._routers, Checkout, self.calls[number].key, None, timeout_s).buy(number)
 
 
-QUEUES = (Entity, Nested, Hosted)
+QUEUES = (Entity, Hosted)
 ROUTED = (Routed, RoutedToOwner, RoutedToHost)

@@ -102,8 +102,8 @@ class Application:
         return {"ok": (turn["state"] or {}).get("lines", [])}
 
     async def chain(self, turn: Line, keys: list[str], gate: str = "") -> Line:
-        """Call each key's entity from the previous one; the last entity adds a line."""
-        title, args = ("Log.chain", [keys[1:]]) if len(keys) > 1 else ("Log.add", [])
+        """Call each key's entity from the previous one; the last returns its lines."""
+        title, args = ("Log.chain", [keys[1:]]) if len(keys) > 1 else ("Log.read", [])
         nested = {"id": f"{turn['id']}-1", "depth": turn["depth"] + 1}
         while True:
             got = await call(self.url, title, keys[0], *args, **nested, timeout_ms=100_000)

@@ -33,7 +33,7 @@ async def test_an_id_has_one_effect_and_one_set_of_arguments(box, app, kinds):
         again = await http(app.url, "/v1/entities/Log/add?key=..%2F%C3%A9+a", body, head=head)
         assert (again.status, again.body) == (200, 1)
     assert verdict(await call(app.url, "Log.add", "../é a", "y", id="order 7/é")) == (409, "no")
-    assert (await call(app.url, "Log.add", "../é a", "y", id="order 7/é", depth=1)).body == 1
+    assert verdict(await call(app.url, "Log.add", "../é a", depth=1)) == (400, "no")
     for title in ("Log.nope", "Nope.add", "Log", "Log.add.more"):
         assert verdict(await call(app.url, title, "a")) == (404, "no")
     assert await lines_of(box, ["../é a"]) == [["x"]]
@@ -42,17 +42,6 @@ async def test_an_id_has_one_effect_and_one_set_of_arguments(box, app, kinds):
 async def test_a_generated_id_is_returned_and_can_be_repeated(box, app):
     name = (await http(app.url, "/v1/entities/Log/add?key=a")).headers["parti-call-id"]
     assert (await call(app.url, "Log.add", "a", id=name)).body == 1
-
-
-async def test_a_shared_call_is_remembered_unless_its_id_is_marked_as_generated(box, app):
-    async def read(_line, _page):
-        return {"ok": 1}
-
-    app.shared["read"], counts = read, box.worker.entity_counts
-    assert (await call(app.url, "Log.read", "a", 1, id="random", generated="true")).body == 1
-    assert counts.receipt_bytes == 0
-    assert (await call(app.url, "Log.read", "a", 1, id="chosen")).body == 1
-    assert counts.receipt_bytes > 0
 
 
 async def test_each_answer_of_an_application_has_its_status(box, app):
@@ -119,13 +108,13 @@ async def test_doubt_never_becomes_not_executed(outcomes, timeout_ms, expected):
     assert response.headers["parti-call-id"]
 
 
-async def test_a_repeated_shared_call_has_no_second_effect(box, app):
+async def test_a_shared_call_that_a_move_interrupts_is_repeated(box, app):
     chain = ensure_future(call(app.url, "Log.chain", "a", ["b"], "g"))
     await GATES["g"].reached.wait()
     await box.move("a")
     GATES["g"].open.set()
-    assert (await chain).body == 1
-    assert [line["method"] for line in app.seen] == ["chain", "add", "chain"]
+    assert (await chain).body == []
+    assert [line["method"] for line in app.seen] == ["chain", "read"] * 2
 
 
 @pytest.mark.slow
@@ -142,4 +131,4 @@ async def test_nested_calls_finish_when_their_callers_hold_every_place(box, app)
         await until(lambda: len(app.seen) == 24)
         assert verdict(await call(app.url, "Log.add", "a")) == (429, "no")
         GATES["g"].open.set()
-        assert sorted(response.body for response in await calls) == list(range(1, 25))
+        assert [response.body for response in await calls] == [[]] * 24

@@ -346,7 +346,6 @@ async def test_a_lost_shared_call_is_never_reported_as_not_executed(box, app):
     app.shared["chain"] = refuse
     app.crash()
     assert (await chain).status == 504
-    assert await lines_of(box, ["b"]) == [["x"]]
 
 
 async def test_a_turn_that_times_out_fails_and_the_host_hangs_up(app):

@@ -2776,8 +2776,10 @@ type Lease struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	UntilBoottimeMs   uint64                 `protobuf:"varint,1,opt,name=until_boottime_ms,json=untilBoottimeMs,proto3" json:"until_boottime_ms,omitempty"`
 	WrittenBoottimeMs uint64                 `protobuf:"varint,20,opt,name=written_boottime_ms,json=writtenBoottimeMs,proto3" json:"written_boottime_ms,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The cluster is at level 6, so an entity worker refuses the turns that shared methods call.
+	SharedCallsOnly bool `protobuf:"varint,21,opt,name=shared_calls_only,json=sharedCallsOnly,proto3" json:"shared_calls_only,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Lease) Reset() {
@@ -2822,6 +2824,13 @@ func (x *Lease) GetWrittenBoottimeMs() uint64 {
 		return x.WrittenBoottimeMs
 	}
 	return 0
+}
+
+func (x *Lease) GetSharedCallsOnly() bool {
+	if x != nil {
+		return x.SharedCallsOnly
+	}
+	return false
 }
 
 type Assign struct {
@@ -3452,10 +3461,11 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x06closed\x18\a \x01(\tR\x06closed\x125\n" +
 	"\rclosed_reason\x18\b \x01(\x0e2\x10.parti.v1.ReasonR\fclosedReason\x12-\n" +
 	"\x06memory\x18\x14 \x01(\v2\x15.parti.v1.MemoryPieceR\x06memory\x12+\n" +
-	"\aprepare\x18\x15 \x03(\v2\x11.parti.v1.PrepareR\aprepare\"c\n" +
+	"\aprepare\x18\x15 \x03(\v2\x11.parti.v1.PrepareR\aprepare\"\x8f\x01\n" +
 	"\x05Lease\x12*\n" +
 	"\x11until_boottime_ms\x18\x01 \x01(\x04R\x0funtilBoottimeMs\x12.\n" +
-	"\x13written_boottime_ms\x18\x14 \x01(\x04R\x11writtenBoottimeMs\"\xe2\x01\n" +
+	"\x13written_boottime_ms\x18\x14 \x01(\x04R\x11writtenBoottimeMs\x12*\n" +
+	"\x11shared_calls_only\x18\x15 \x01(\bR\x0fsharedCallsOnly\"\xe2\x01\n" +
 	"\x06Assign\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1e\n" +

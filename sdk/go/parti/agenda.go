@@ -5,6 +5,7 @@ package parti
 import (
 	"cmp"
 	"crypto/rand"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -22,6 +23,7 @@ type due struct {
 	at       time.Time // retries do not change it, so a period does not drift
 	retryAt  time.Time
 	failures int
+	running  bool
 	every    time.Duration
 	cron     *cron
 	name     dueName
@@ -57,11 +59,12 @@ func (a *agenda) has(row *due) bool { return row != nil && a.rows[row.name] == r
 // mayRun reports whether a row still exists, and no earlier tell between its entities does.
 func (a *agenda) mayRun(row *due) bool { return a.has(row) && !a.has(row.before) }
 
-// apply saves the reminders and tells of a turn, or none if a schedule is invalid.
+// apply saves the reminders and tells of a turn, or none if a reminder is invalid.
 func (a *agenda) apply(of entityID, done answer, trace map[string]string, now time.Time) (err error) {
 	var rows []*due
+	set := map[dueName]*due{}
 	for _, r := range done.Reminders {
-		row := &due{tell: tell{of.kind, r.Method, of.key, r.Args}, name: dueName{of, r.Name, 0},
+		row := &due{tell: tell{of.kind, r.Method, of.key, r.Args}, name: dueName{of, cmp.Or(r.Name, r.Method), 0},
 			at: time.UnixMilli(r.AtMs), every: time.Duration(r.EveryMs) * time.Millisecond}
 		if r.Cron != "" {
 			if row.cron, err = parseCron(r.Cron, r.Timezone, now); err != nil {
@@ -69,7 +72,15 @@ func (a *agenda) apply(of entityID, done answer, trace map[string]string, now ti
 			}
 			row.at = row.cron.next(now)
 		}
-		rows = append(rows, row)
+		old := set[row.name]
+		if old == nil && !done.Erased {
+			old = a.rows[row.name]
+		}
+		if r.Name == "" && old != nil && old.Method != "" && !old.running && (old.Method != r.Method || string(old.Args) != string(r.Args)) {
+			const remedy = "give each its own name, or cancel the first to replace it"
+			return fmt.Errorf("the reminder %s.%s is already set with other arguments: %s", of.kind, r.Method, remedy)
+		}
+		rows, set[row.name] = append(rows, row), row
 	}
 	for index, t := range done.Tells {
 		rows = append(rows, &due{tell: t, at: now, headers: trace, name: dueName{tell: a.added + index + 1}})

@@ -121,7 +121,7 @@ func (c call) request(method string) request {
 	return request{
 		method: method, path: "/v1/entities/" + escape(c.kind) + "/" + escape(c.method), body: c.args,
 		query: query, header: httpHeader(c.headers), timeout: callTimeout, accept: []int{http.StatusUnprocessableEntity},
-		repeatable: true, unqueued: c.depth > 0, place: c.place, target: queue,
+		repeatable: true, unqueued: c.depth > 0, target: queue,
 	}
 }
 

@@ -141,19 +141,25 @@ func TestEntitiesSetReminders(t *testing.T) {
 	of(add.Call(ctx, via, key, 0)).is(t, 0)
 }
 
-func TestEntitiesDeriveTheIDsOfNestedCalls(t *testing.T) {
+func TestEntitiesLetASharedMethodCallNoTurn(t *testing.T) {
 	ctx, via, key := fresh(t)
-	of(addTwice.Call(ctx, via, key, none{}, parti.WithID("outer"))).is(t, []int{1, 2})
-	of(addTwice.Call(ctx, via, key, none{}, parti.WithID("outer"))).is(t, []int{1, 2})
-	of(addTwice.Call(ctx, via, key, none{})).is(t, []int{3, 4})
+	for _, method := range []string{"tick", "spell"} {
+		of(relay.Call(ctx, via, key, method)).fails(t, failed, method+" is a turn", "only shared methods")
+	}
+	of(relay.Call(ctx, via, key, "read")).ok(t)
+	of(add.Call(ctx, via, key, 0)).is(t, 0)
 }
 
-func TestEntitiesRefuseTheIDOfASharedCallWithOtherArguments(t *testing.T) {
+func TestEntitiesReplaceAnUnnamedReminderOnlyWithTheSameArgument(t *testing.T) {
 	ctx, via, key := fresh(t)
-	for range 2 {
-		of(bid.Call(ctx, via, key, 1, parti.WithID("bid"))).is(t, 1)
-		of(bid.Call(ctx, via, key, 2, parti.WithID("bid"))).fails(t, "CONFLICT (executed: NO)")
-	}
+	set := func(steps ...string) outcome[none] { return of(addLater.Call(ctx, via, key, steps)) }
+	set("i", "ii").fails(t, failed, "Gauge.add is already set", "its own name")
+	set("i", "i").ok(t)
+	set("i").ok(t)
+	set("ii").fails(t, failed, "already set")
+	set("ii other", "ii add").ok(t)
+	set("i").fails(t, failed, "already set")
+	set("cancel", "i").ok(t)
 }
 
 func TestEntitiesFailWhatCouldDeadlockOrGetLost(t *testing.T) {

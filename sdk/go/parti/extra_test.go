@@ -149,57 +149,9 @@ func TestEntitiesKeepLargeIntegersInErrors(t *testing.T) {
 	}
 }
 
-func TestEntitiesFailARepeatInsteadOfTakingOneCallForAnother(t *testing.T) {
-	for _, c := range []struct {
-		first, repeat string
-		fails         bool
-		total         int
-	}{
-		{"[1]", "[1,100]", false, 101},
-		{"[1]", "[2]", false, 1},
-		{"[1]", "[100,1]", true, 1},
-		{"[1,100]", "[1,7]", true, 101},
-	} {
-		for _, streams := range []bool{false, true} {
-			ctx, via, key := fresh(t)
-			run := func(amounts string) error {
-				_, err := addAll.Call(ctx, via, key, streams, parti.WithID("order"), parti.WithHeaders(map[string]string{"amounts": amounts}))
-				return err
-			}
-			equal(t, run(c.first), nil)
-			if err := run(c.repeat); c.fails {
-				contains(t, err.Error(), "another order", "WithID")
-			} else {
-				equal(t, err, nil)
-			}
-			of(add.Call(ctx, via, key+" other", 0)).is(t, c.total)
-		}
-	}
-}
-
 var (
 	notFound = parti.NewTurn(gauge, "notFound", func(turn, none) (none, error) {
 		return none{}, parti.NewEntityError("NotFound", 1, math.MinInt64, []uint64{math.MaxUint64}, map[string]float64{"f": 1e19})
-	})
-	drip = parti.NewStream(gauge, "drip", func(t turn, n int, send func(int) error) error {
-		t.State.Count += n
-		return send(n)
-	})
-	// A header gives the amounts, so that a repeat can differ.
-	addAll = parti.NewShared(gauge, "addAll", func(s shared, streams bool) (_ none, failures error) {
-		var amounts []int
-		failures = json.Unmarshal([]byte(s.Headers()["amounts"]), &amounts)
-		for _, n := range amounts {
-			var err error
-			if streams {
-				for _, err = range drip.Call(s.Context(), s, s.Key+" other", n) {
-				}
-			} else {
-				_, err = add.Call(s.Context(), s, s.Key+" other", n)
-			}
-			failures = errors.Join(failures, err)
-		}
-		return none{}, failures
 	})
 )
 

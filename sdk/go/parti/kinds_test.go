@@ -141,7 +141,7 @@ var (
 		if err := pause(s.Context(), takes); err != nil {
 			return 0, err
 		}
-		return add.Call(s.Context(), s, s.Key, 1)
+		return s.State.Count, nil
 	})
 	spell = parti.NewStream(gauge, "spell", func(t turn, word string, send func(string) error) error {
 		t.State.Count++
@@ -162,12 +162,19 @@ var (
 		s.State.Count++
 		return none{}, nil
 	})
-	addTwice = parti.NewShared(gauge, "addTwice", func(s shared, _ none) ([]int, error) {
-		first, err := add.Call(s.Context(), s, s.Key, 1)
-		second, other := add.Call(s.Context(), s, s.Key, 1)
-		return []int{first, second}, errors.Join(err, other)
+	relay = parti.NewShared(gauge, "relay", func(s shared, method string) (any, error) {
+		return parti.Remote[parti.Args, any]("Gauge", method).Call(s.Context(), s, s.Key, nil, parti.WithID("id"))
 	})
-	bid     = parti.NewShared(gauge, "bid", func(s shared, n int) (int, error) { return add.Call(s.Context(), s, s.Key, n) })
+	addLater = parti.NewTurn(gauge, "addLater", func(t turn, steps []string) (none, error) {
+		for _, step := range steps { // "cancel", or an amount and a name
+			if amount, name, _ := strings.Cut(step, " "); step == "cancel" {
+				t.CancelReminder("add")
+			} else {
+				add.Remind(t, len(amount), parti.Schedule{After: time.Hour, Name: name})
+			}
+		}
+		return none{}, nil
+	})
 	descend = parti.NewShared(gauge, "descend", func(s shared, _ none) (none, error) {
 		return parti.Remote[none, none]("Gauge", "descend").Call(s.Context(), s, s.Key, none{})
 	})

@@ -34,7 +34,7 @@ func TestEntitiesGoOnWhenTheirCallerLeaves(t *testing.T) {
 		"a cancelled turn":             {turn, patience, context.Canceled, parti.ErrUnknownOutcome, 1},
 		"a late turn":                  {turn, patience, context.DeadlineExceeded, parti.ErrUnknownOutcome, 1},
 		"a turn with an ended context": {turn, 0, context.Canceled, parti.ErrNotExecuted, 0},
-		"a cancelled shared method":    {shared, patience, context.Canceled, parti.ErrUnknownOutcome, 1},
+		"a cancelled shared method":    {shared, patience, context.Canceled, parti.ErrUnknownOutcome, 0},
 		"a late shared method":         {shared, patience, context.DeadlineExceeded, parti.ErrUnknownOutcome, 0},
 		"a turn with no time":          {turn, 0, context.DeadlineExceeded, parti.ErrNotExecuted, 0},
 		"a cancelled stream":           {stream, patience, context.Canceled, parti.ErrUnknownOutcome, 0},

@@ -4,6 +4,7 @@ package parti_test
 // run against a cluster.
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -71,8 +72,12 @@ var (
 		}
 		return fmt.Sprintf("%d %d %.9s", lines.First(t), lines.End(t), got), nil
 	})
-	stale = parti.NewShared(journal, "stale", func(s shared, _ none) ([]string, error) {
-		_, err := steps.Call(s.Context(), s, s.Key, []step{{Do: "erase"}, {"append", "new", 0}})
+	outside parti.Caller // for a call that belongs to no method
+	stale   = parti.NewShared(journal, "stale", func(s shared, _ none) ([]string, error) {
+		if outside == nil { // in a cluster
+			outside, _ = parti.NewClient("")
+		}
+		_, err := steps.Call(context.Background(), outside, s.Key, []step{{Do: "erase"}, {"append", "new", 0}})
 		old, other := lines.Read(s, 0, -1)
 		return old, errors.Join(err, other)
 	})
@@ -137,6 +142,7 @@ func TestEntitiesEmptyTheirLogsWhenTheyAreDeleted(t *testing.T) {
 	ctx, via, key := fresh(t)
 	of(write.Call(ctx, via, key, []string{"a", "b"})).ok(t)
 	of(steps.Call(ctx, via, key, []step{{"append", "c", 0}, {"drop", "", 1}, {"erase", "", 1}, {"append", "d", 0}})).is(t, "0 1 []")
+	outside = via
 	of(stale.Call(ctx, via, key, none{})).is(t, []string{"d"})
 	of(page.Call(ctx, via, key, whole)).is(t, []string{"new"})
 }

@@ -57,11 +57,8 @@ type call struct {
 	watch   bool
 	resume  bool   // the reader can handle a reply that starts over
 	after   string // the id of the last event that it has seen
-	// generated is set for a shared method without a chosen id, whose arguments the host then does not save.
+	// generated is set for a shared method without a chosen id, so that logs do not show its id.
 	generated bool
-	place     *place // set for a turn whose id is derived from a shared method's
-	// inheritsFrom is the shared method whose deadline the call has, if any.
-	inheritsFrom *invocation
 }
 
 // CallOption changes a call of an entity.
@@ -97,7 +94,7 @@ func (m *Method[A, R]) Call(ctx context.Context, via Caller, key string, arg A, 
 		return zero, err
 	}
 	data, err := to.call(ctx, c)
-	if err = cmp.Or(c.leave(), err); err != nil {
+	if err != nil {
 		return zero, c.identify(err)
 	}
 	return decodeResult[R](c, data)
@@ -164,13 +161,9 @@ func (s *Stream[A, C]) events(ctx context.Context, via Caller, key string, arg A
 		to, c, err := newCall(ctx, via, s.target, key, arg, append([]CallOption{mode}, options...))
 		if err == nil {
 			err = to.stream(ctx, c, func(e rawEvent) bool {
-				if c.leave() != nil {
-					return false
-				}
 				chunk, err := decodeResult[C](c, e.Value)
 				return yield(Event[C]{e.ID, chunk, e.First}, err) && err == nil
 			})
-			err = cmp.Or(c.leave(), err)
 		}
 		if err != nil {
 			yield(Event[C]{}, c.identify(err))
@@ -189,7 +182,7 @@ func newCall[A any](ctx context.Context, via Caller, t target, key string, arg A
 		return nil, c, invalid(err)
 	}
 	if outer != nil {
-		if err := outer.nest(ctx, &c); err != nil {
+		if err := outer.nest(&c); err != nil {
 			return nil, c, err
 		}
 	}
@@ -207,13 +200,10 @@ func decodeResult[R any](c call, data json.RawMessage) (R, error) {
 	return result, nil
 }
 
-// identify adds the id of a call to its error, and tells a shared method if its deadline was too early.
+// identify adds the id of a call to its error.
 func (c call) identify(err error) error {
 	if failure := (*Error)(nil); errors.As(err, &failure) {
 		failure.CallID = c.id
-		if c.inheritsFrom != nil && isTransient(err) {
-			c.inheritsFrom.cutOff.Store(failure)
-		}
 	}
 	return err
 }

@@ -1,7 +1,6 @@
 package parti_test
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -136,17 +135,6 @@ func TestADeclaredMethodNeedsExactlyOneFunction(t *testing.T) {
 	panics("A.one is declared but has no function", func() { parti.NewSandbox(kind) })
 	of(one.Define(run).Call(t.Context(), parti.NewSandbox(kind), "a", none{})).is(t, 1)
 	panics("defined twice", func() { one.Define(run) })
-}
-
-func TestEachRunOfAWatchMakesItsOwnCalls(t *testing.T) {
-	kind := parti.NewKind[State]("Watcher")
-	poke := parti.NewTurn(kind, "poke", func(t turn, _ none) (none, error) { return none{}, nil })
-	runs := parti.NewWatch(kind, "runs", func(s shared, _ none) (int, error) {
-		_, err := poke.Call(s.Context(), s, s.Key, none{}, parti.WithID(rand.Text()))
-		count, other := add.Call(s.Context(), s, "runs", 1)
-		return count, errors.Join(err, other)
-	})
-	collect(runs.Call(t.Context(), parti.NewSandbox(kind, gauge), "a", none{}), 3).is(t, []int{1, 2, 3})
 }
 
 func TestTheSandboxHasTheCronFormsOfACluster(t *testing.T) {

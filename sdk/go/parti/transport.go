@@ -38,9 +38,9 @@ type request struct {
 	accept       []int         // statuses that are results, besides 200
 	repeatable   bool          // it may be sent again although it may have run
 	unqueued     bool          // it bypasses the limit on connections: others may wait for it
-	place        *place        // learns if the response belongs to a call with other arguments
-	streamed     bool          // the caller reads and closes the body
-	crowded      bool          // it has one of the pool's reserved connections
+
+	streamed bool // the caller reads and closes the body
+	crowded  bool // it has one of the pool's reserved connections
 }
 
 type response struct {
@@ -190,9 +190,6 @@ func (t *transport) attempt(ctx context.Context, r request, left time.Duration) 
 	timer := time.AfterFunc(left+grace, func() { cancel(context.DeadlineExceeded) })
 	defer timer.Stop()
 	got, err := t.roundTrip(ctx, r, left)
-	if err == nil && got.Header.Get("Parti-Other-Arguments") != "" {
-		r.place.noteOtherArguments()
-	}
 	accepted := err == nil && (got.StatusCode == http.StatusOK || slices.Contains(r.accept, got.StatusCode))
 	if accepted && r.streamed && got.StatusCode == http.StatusOK {
 		got.Body = cancelOnClose{got.Body, cancel}

@@ -1,6 +1,7 @@
 /** The reminders and tells that a sandbox has saved. */
 
 import { randomUUID } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
 import { parseCron } from "./cron.js";
 import type { Headers } from "./headers.js";
 import type { Answer, ReminderLine, TellLine } from "./protocol.js";
@@ -18,6 +19,7 @@ export interface Due extends TellLine {
   atMs: number;
   retryAtMs: number;
   failures: number;
+  isRunning?: boolean;
   /** For a tell: its sender and receiver, and the last tell between them before this one. */
   lane?: string;
   before?: Due;
@@ -34,7 +36,7 @@ export class Agenda {
   readonly #last = new Map<string, Due>();
   #tells = 0;
 
-  /** Returns the changes that a turn asks for. Throws if one of its schedules is invalid. */
+  /** Returns the changes that a turn asks for. Throws if one of its reminders is invalid. */
   plan(kind: string, key: string, answer: Answer, nowMs: number, trace: Headers): Changes {
     const changes: Changes = new Map();
     const fresh = () => ({ retryAtMs: 0, failures: 0, nonce: randomUUID() });
@@ -43,7 +45,15 @@ export class Agenda {
     }
     for (const reminder of answer.reminders ?? []) {
       const { method, args = [] } = reminder;
-      const name = JSON.stringify([kind, key, reminder.name]);
+      const name = JSON.stringify([kind, key, reminder.name ?? method]);
+      const old = changes.has(name) ? changes.get(name) : this.#rows.get(name);
+      const differs = old && !isDeepStrictEqual([old.method, old.args], [method, args]);
+      if (reminder.name === undefined && differs && !old.isRunning) {
+        const remedy = "give each its own name, or cancel the first to replace it";
+        throw new Error(
+          `the reminder ${kind}.${method} is already set with other arguments: ${remedy}`,
+        );
+      }
       const row = method && {
         kind,
         key,

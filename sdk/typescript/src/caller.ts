@@ -2,13 +2,18 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
-import { type CallOptions, type Calls, type Kind, mayHave, type Mode } from "./entity.js";
+import {
+  type CallOptions,
+  type Calls,
+  type Code,
+  type Kind,
+  mayHave,
+  type Mode,
+} from "./entity.js";
 import { PartiError } from "./errors.js";
 import { handleOf, isLoggersHook } from "./handles.js";
 import { type Headers, normalized, traceHeaders } from "./headers.js";
 import type { Line } from "./protocol.js";
-import type { Place } from "./sequences.js";
-import { isTransient } from "./transport.js";
 import { argumentsToJson, checkedKey } from "./values.js";
 
 const CALL_TIMEOUT_MS = 30_000;
@@ -30,12 +35,8 @@ export interface Parent {
   readonly interrupted: boolean;
   readonly isShared: boolean;
   readonly leftMs: number;
-  readonly environment: { caller: () => Caller };
+  readonly environment: { caller: () => Caller; kinds: ReadonlyMap<string, Code> };
   gotUndefined: boolean;
-  callCount: number;
-  cutOff?: PartiError;
-  derivedId(kind: string, method: string, key: string): string;
-  placeOf(kind: string, method: string, key: string): Place;
   interrupt(error: unknown): void;
 }
 
@@ -62,7 +63,7 @@ export interface Call {
   /** A JSON array. */
   args: string;
   id: string;
-  /** Set for a shared method without a chosen id, whose arguments the host then does not save. */
+  /** Set for a shared method without a chosen id, so that logs do not show its id. */
   generated?: true;
   /** Whether the method is known to be shared. */
   shared?: boolean;
@@ -74,10 +75,6 @@ export interface Call {
   keepsUndefined?: boolean;
   /** Set if the reader can handle a reply that starts over: the id of its last event, or "". */
   after?: string;
-  /** Set for a turn whose id is derived from a shared method's. */
-  place?: Place;
-  /** The shared method whose deadline the call has, for lack of its own timeout. */
-  inheritsFrom?: Parent;
 }
 
 /** Something through which entities are called: a `Client` or a `Sandbox`. */
@@ -108,11 +105,8 @@ export abstract class Caller {
       const mode = kind.modes.get(method);
       const generated = (mode === "shared" && given.id === undefined) || undefined;
       const prepared = (): Call => {
-        const parent = outer();
-        const call = prepare({ kind: kind.name, method, key }, args, given, parent);
-        const counted = call.depth && !given.id && mode !== "shared" && mode !== "watch";
-        const place = counted ? parent?.placeOf(kind.name, method, key) : undefined;
-        return { ...call, keepsUndefined, generated, place, shared: mode === "shared" };
+        const call = prepare({ kind: kind.name, method, key }, args, given, outer());
+        return { ...call, keepsUndefined, generated, shared: mode === "shared" };
       };
       if (mode !== "stream" && mode !== "watch") {
         const result = this.#call(prepared, outer());
@@ -143,33 +137,20 @@ export abstract class Caller {
   async #call(prepared: () => Call, outer: Parent | undefined): Promise<unknown> {
     const call = prepared();
     try {
-      if (call.place) await call.place.wait(call.signal);
       const result = await this.perform(call);
       if (outer?.isShared && result === undefined) outer.gotUndefined = true;
       return result;
     } catch (error) {
       throw identified(error, call);
-    } finally {
-      call.place?.leave();
     }
   }
 
   async *#stream(prepared: () => Call, mode: Mode): AsyncGenerator<Event<unknown>, void> {
     const call = prepared();
     try {
-      if (!call.place) {
-        yield* mode === "watch" ? this.performWatch(call) : this.performStream(call);
-        return;
-      }
-      await call.place.wait(call.signal);
-      for await (const event of this.performStream(call)) {
-        call.place.leave();
-        yield event;
-      }
+      yield* mode === "watch" ? this.performWatch(call) : this.performStream(call);
     } catch (error) {
       throw identified(error, call);
-    } finally {
-      call.place?.leave();
     }
   }
 
@@ -201,11 +182,9 @@ async function* valuesOf(from: AsyncIterable<Event<unknown>>): AsyncGenerator<un
   for await (const { value } of from) yield value;
 }
 
-/** Adds the id of a call to its error, and tells a shared method if its deadline was too early. */
+/** Adds the id of a call to its error. */
 function identified(error: unknown, call: Call): unknown {
-  if (!(error instanceof PartiError)) return error;
-  error.callId = call.id;
-  if (call.inheritsFrom && isTransient(error)) call.inheritsFrom.cutOff = error;
+  if (error instanceof PartiError) error.callId = call.id;
   return error;
 }
 
@@ -220,7 +199,7 @@ function prepare(
     method,
     key: checkedKey(key),
     args: argumentsToJson(args, `${kind}.${method}: args`),
-    id: o.id ?? "",
+    id: o.id ?? RANDOM_PREFIX + randomUUID(),
     depth: 0,
     timeoutMs: o.timeoutMs ?? CALL_TIMEOUT_MS,
     signal: o.signal,
@@ -228,20 +207,23 @@ function prepare(
   };
   if (o.id === "") throw new TypeError("the id of a call cannot be empty: leave it out");
   if (outer?.interrupted) throw new Error(`${outer.title} has failed, and cannot call ${kind}`);
-  if (!outer?.running) return { ...call, id: o.id ?? RANDOM_PREFIX + randomUUID() };
+  if (!outer?.running) return call;
   if (!outer.isShared) {
     const remedy = "use c.tell(), or read it from a shared method";
     throw new Error(`the turn ${outer.title} cannot wait for ${kind}.${method}: ${remedy}`);
   }
-  outer.callCount += 1;
+  const mode = outer.environment.kinds.get(kind)?.methods.get(method)?.mode;
+  if (mode === "turn" || mode === "stream") {
+    const rule = "is a turn, and a shared method can call only shared methods";
+    const remedy = "to change entities, use c.tell() in a turn; to read, make the method shared";
+    throw new TypeError(`${kind}.${method} ${rule}: ${remedy}`);
+  }
   return {
     ...call,
-    id: o.id ?? outer.derivedId(kind, method, key),
     headers: call.headers?.traceparent
       ? call.headers
       : { ...traceHeaders(outer.line.headers), ...call.headers },
     depth: (outer.line.depth ?? 0) + 1,
     timeoutMs: o.timeoutMs ?? outer.leftMs,
-    inheritsFrom: o.timeoutMs === undefined ? outer : undefined,
   };
 }

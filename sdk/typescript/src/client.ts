@@ -233,12 +233,9 @@ function callRequest(call: Call): Request {
   const path = `/v1/entities/${escape(kind, "kind")}/${escape(method, "method")}`;
   const retries = { timeoutMs, signal, repeatable: true, unqueued: depth > 0 };
   const query = { key, id, generated, depth };
-  const onHeaders: Request["onHeaders"] = (received) => {
-    if (received["parti-other-arguments"]) call.place?.differs();
-  };
   // A shared call need not wait for a connection behind the entity's turns.
   const target = `${call.shared ? "shared " : ""}${kind}/${key}`;
-  return { method: "POST", path, target, query, headers, body: args, onHeaders, ...retries };
+  return { method: "POST", path, target, query, headers, body: args, ...retries };
 }
 
 function message(path: string, to: Target, body: Bytes, options: SendOptions): Request {

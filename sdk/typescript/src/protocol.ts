@@ -23,8 +23,7 @@ export interface Line {
   turn_id?: string;
   /** Set by a host that understands `erased`. */
   can_erase?: boolean;
-  /** For shared methods: the base of the ids of nested calls. */
-  id?: string;
+  /** For shared methods: how many others wait for this one. */
   depth?: number;
   headers?: Record<string, string>;
   /** For kinds with logs: the bounds of each, and the URL at which entries are read. */
@@ -40,7 +39,8 @@ export interface Entry {
 
 /** Sets a reminder, or cancels it if there is no method. */
 export interface ReminderLine {
-  name: string;
+  /** Without it, the reminder has its method's name, and replaces none with other arguments. */
+  name?: string;
   method?: string;
   args?: unknown[];
   at_ms?: number;

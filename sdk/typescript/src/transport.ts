@@ -52,8 +52,6 @@ export interface Request extends RequestOptions {
   unqueued?: boolean;
   /** Is called before each attempt. */
   onAttempt?: () => void;
-  /** Receives the headers of each response. */
-  onHeaders?: (headers: IncomingMessage["headers"]) => void;
 }
 
 export interface Response {
@@ -176,7 +174,6 @@ export class Transport {
         outgoing.on("error", lost).end(body);
         outgoing.on("response", (message) => {
           const status = message.statusCode ?? 0;
-          request.onHeaders?.(message.headers);
           if (status === 200 || request.accept?.includes(status)) read(message).then(resolve, lost);
           else readResponse(message).then((response) => reject(failureOf(response)), lost);
         });

@@ -61,7 +61,7 @@ test("a result of undefined stays apart from null, except through a remote kind"
   assert.deepEqual(await ticks.next(), { done: false, value: undefined });
   await ticks.return();
   assert.equal(await caller.entity(remote<{ erase(): null }>("Probe"), key, "id").erase(), null);
-  assert.deepEqual(await probe.eraseAll(), [null]);
+  assert.deepEqual(await probe.findAll(), [null]);
 });
 
 test("an id runs once, and only with its arguments", async () => {
@@ -119,7 +119,7 @@ test("reminders are set, replaced and cancelled", async () => {
   await probe.plan("add", { everyMs: 3_600_000, args: [100], name: "other" });
   await probe.plan("add", { cron: "0 0 29 2 *", timezone: "UTC", args: [100], name: "leap" });
   await probe.unplan("other");
-  await probe.plan("add", { afterMs: 0, args: [1] });
+  await probe.plan("add", { afterMs: 0, args: [1], name: "add" });
   await reaches(key, 1);
   await assert.rejects(probe.plan("read", { afterMs: 0 }), failed(/Probe\.read/));
   await assert.rejects(probe.plan("add", {}), failed(/afterMs/));
@@ -135,15 +135,27 @@ test("deleted state starts from the defaults", async () => {
   assert.equal(await probe.add(1), 1);
 });
 
-test("a repeated shared method repeats no effect", async () => {
-  const { key, probe } = fresh();
-  const once = caller.entity(Probe, key, "outer");
-  assert.deepEqual([...(await once.addTwice()), ...(await once.addTwice())], [1, 2, 1, 2]);
-  assert.deepEqual(await probe.addTwice(), [3, 4]);
+test("a shared method can call no turn", async () => {
+  const { probe } = fresh();
+  for (const method of ["add", "trickle"] as const) {
+    for (const result of [await probe.relay(method), await probe.relay(method, "id")]) {
+      assert.match(String(result), /TypeError: Probe\.\w+ is a turn.*only shared methods/);
+    }
+  }
+  assert.equal((await probe.read()).count, 0);
 });
 
-test("a shared method calls its own kind through this", async () => {
-  assert.equal(await fresh().probe.addOne(), 1);
+test("an unnamed reminder replaces only one with the same arguments", async () => {
+  const { probe } = fresh();
+  const plan = (value: unknown, name?: string) =>
+    probe.plan("keep", { afterMs: 3_600_000, args: [value], ...(name && { name }) });
+  await plan({ a: 1, b: 2 });
+  await plan({ b: 2, a: 1 });
+  await assert.rejects(plan(2), failed(/Probe\.keep is already set.*its own name/));
+  await plan(2, "keep");
+  await assert.rejects(plan({ a: 1, b: 2 }), failed(/already set/));
+  await probe.unplan("keep");
+  await plan(3);
 });
 
 test("what could deadlock or get lost fails", async () => {
@@ -186,27 +198,4 @@ test("streams: a subscriber sees each saved turn", async () => {
     await probe.add(2);
   }
   assert.deepEqual(seen, [0, 2, 4]);
-});
-
-test("a repeated shared method fails instead of taking one call for another", async () => {
-  const cases: [first: number[], repeat: number[], fails: boolean, total: number][] = [
-    [[1], [1, 100], false, 101],
-    [[1, 100], [1, 100], false, 101],
-    [[1], [2], false, 1],
-    [[1], [100, 1], true, 1],
-    [[1, 100], [1, 7], true, 101],
-  ];
-  for (const [first, repeat, fails, total] of cases) {
-    for (const streams of [false, true]) {
-      const { key } = fresh();
-      const run = (amounts: number[]) => {
-        const headers = { amounts: JSON.stringify(amounts) };
-        return caller.entity(Probe, key, { id: "order", headers }).addAll(streams);
-      };
-      await run(first);
-      if (fails) await assert.rejects(run(repeat), /another order.*its own id/);
-      else await run(repeat);
-      assert.equal((await caller.entity(Probe, `${key} other`).read()).count, total);
-    }
-  }
 });

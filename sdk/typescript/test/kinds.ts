@@ -1,8 +1,8 @@
 // The entities that the tests run in a sandbox, behind the HTTP server, and in a cluster.
 
-import assert from "node:assert/strict";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
+import { invocations, type Parent } from "../src/caller.js";
 import { call, entity, EntityError, log, remote, resumable } from "../src/index.js";
 
 /** Values that JSON would change, and the words by which each is refused. */
@@ -27,7 +27,12 @@ export const LOSSY: Record<string, [make: () => unknown, words: RegExp]> = {
 
 const NOTHING: unknown = null;
 const lossy = (name: string) => ({ deep: [LOSSY[name]?.[0]()] });
-const Self = remote<{ add(n: number): number; descend(): number }>("Probe");
+const Self = remote<{
+  add(n: number): number;
+  descend(): number;
+  trickle(n: number): number[];
+  find(list: unknown[]): unknown;
+}>("Probe");
 
 export const Probe = entity("Probe", {
   state: { count: 0, kept: NOTHING, ticks: [] as number[] },
@@ -85,26 +90,13 @@ export const Probe = entity("Probe", {
     },
   },
   shared: {
-    /** Adds amounts to another entity at once. A header gives them, so that a repeat can differ. */
-    async addAll(c, streams: boolean): Promise<null> {
-      const other = c.call(Probe, `${c.key} other`);
-      const amounts = JSON.parse(c.headers.amounts ?? "") as number[];
-      const add = async (n: number) => {
-        if (!streams) await other.add(n);
-        else for await (const count of other.trickle(n)) assert(count > 0);
-      };
-      const failure = (await Promise.allSettled(amounts.map(add))).find((x) => "reason" in x);
-      if (failure) throw new EntityError(String(failure.reason));
-      return null;
-    },
+    /** Calls a method of its own entity, and returns the error if there is one. */
+    relay: (c, method: "add" | "trickle", id?: string) =>
+      c.call(Self, c.key, id)[method](1).catch(String),
     read: (c) => c.state,
     change: (c) => (c.state.ticks as number[]).push(1),
-    addTwice: async (c) => [await call(Self, c.key).add(1), await call(Self, c.key).add(1)],
-    addOne(c) {
-      return call(this, c.key).add(1);
-    },
     find: (_, list: unknown[]) => list[0],
-    eraseAll: (c): Promise<unknown> => Promise.all([call(Probe, c.key).erase()]),
+    findAll: (c): Promise<unknown> => Promise.all([call(Probe, c.key).find([])]),
     descend: (c) => call(Self, c.key).descend(),
   },
   watches: { counts: (c) => c.state.count, firstTick: (c) => c.state.ticks[0] },
@@ -174,7 +166,10 @@ export const Journal = entity("Journal", {
     nestedHeaders: (c) => call(Reader, c.key, { headers: { own: "1" } }).headers(),
     /** Reads the log after another call has deleted the entity and written anew. */
     async stale(c): Promise<unknown[]> {
-      await call(this, c.key).steps(["erase"], ["append", "new"]);
+      const outside = (c as unknown as Parent).environment.caller();
+      await invocations.exit(() =>
+        outside.entity(Journal, c.key).steps(["erase"], ["append", "new"]),
+      );
       return c.logs.lines.read(0);
     },
     // @ts-expect-error: a shared method cannot append

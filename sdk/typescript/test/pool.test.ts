@@ -55,7 +55,7 @@ test("a shared call gets a connection before its entity's waiting turns", async 
   await until(() => seen.held.length === 512);
   seen.slow = false;
   try {
-    assert.equal(await client.entity(Probe, "slow").addAll(false), 1);
+    assert.equal(await client.entity(Probe, "slow").find([]), 1);
   } finally {
     recover();
     await Promise.all(turns);

@@ -320,10 +320,10 @@ test("deleteState deletes an entity whose default is computed", async () => {
 test("callers pass the inputs of an argument's schema", async () => {
   const Room = entity("Room", {
     state: {},
-    turns: { book: (_, from: Date, nights: number) => from.getUTCFullYear() + nights },
     shared: {
-      async again(c) {
-        return await c.call(this, c.key).book("2028-01-01");
+      book: (_, from: Date, nights: number) => from.getUTCFullYear() + nights,
+      async again(c): Promise<number> {
+        return await c.call(Room, c.key).book("2028-01-01");
       },
     },
     args: { book: [z.string().transform((text) => new Date(text)), z.number().default(1)] },

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { parseCron } from "../src/cron.js";
-import { call, entity, events, log, remote, resumable } from "../src/index.js";
+import { entity, events, log, resumable } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 import { Probe } from "./kinds.js";
 import { until } from "./support.js";
@@ -20,27 +20,6 @@ test("a periodic reminder counts the runs that it missed, until it is cancelled"
     await sandbox.advance(HOUR);
     assert.deepEqual((await probe.read()).ticks, [0, 2, 0]);
   }
-});
-
-test("a signal stops a shared method's call that waits for an earlier one", async () => {
-  let open = () => {};
-  const gate = new Promise<null>((resolve) => (open = () => resolve(null)));
-  const Slow = entity("Slow", {
-    state: {},
-    turns: { pass: () => gate },
-    shared: {
-      async twice(c): Promise<unknown> {
-        const [first, stop] = [c.call(this, "b").pass(), new AbortController()];
-        const second = c.call(this, "b", { signal: stop.signal }).pass();
-        stop.abort("stopped");
-        const reason = await second.catch((error: unknown) => error);
-        open();
-        return [await first, reason];
-      },
-    },
-  });
-  const slow = new Sandbox(Slow).entity(Slow, "a", { timeoutMs: 10_000 });
-  assert.deepEqual(await slow.twice(), [null, "stopped"]);
 });
 
 test("cron accepts and schedules exactly the forms that a cluster does", () => {
@@ -72,30 +51,6 @@ test("a reminder that sets itself again runs each time it is due", async () => {
   await sandbox.advance(3.5 * HOUR);
   assert.deepEqual(await sandbox.entity(Clock, "a").hours(), [0, 1, 2, 3]);
   assert.deepEqual(sandbox.now, new Date("2030-01-01T03:30Z"));
-});
-
-const Adder = remote<{ add(n: number): number }>("Probe");
-const Front = entity("Front", {
-  state: {},
-  turns: { touch: () => null },
-  shared: { add: (c, n: number) => call(Adder, c.key).add(n), echo: (_, n: number) => n },
-  watches: { added: (c) => call(Adder, c.key).add(1) },
-});
-
-test("the id of a shared method that calls others holds only for its arguments", async () => {
-  const once = new Sandbox(Probe, Front).entity(Front, "a", "id");
-  assert.deepEqual([await once.add(1), await once.add(1)], [1, 1]);
-  await assert.rejects(once.add(2), { reason: "CONFLICT", executed: "no" });
-  assert.deepEqual([await once.echo(1), await once.echo(2)], [1, 2]);
-});
-
-test("each run of a watch makes calls of its own", async () => {
-  const front = new Sandbox(Probe, Front).entity(Front, "a");
-  const results = front.added();
-  assert.equal((await results.next()).value, 1);
-  await front.touch();
-  assert.equal((await results.next()).value, 2);
-  await results.return();
 });
 
 test("older code keeps new fields, and refuses a newer version", async () => {
@@ -213,22 +168,36 @@ test("the attempts of a reminder share a turn id, and its runs do not", async ()
 
 test("c.call belongs to its method, also if another method's code starts it", async () => {
   const queue: (() => unknown)[] = [];
-  const Bank = entity("Bank", {
-    state: { n: 0 },
-    turns: { add: (c, n: number) => (c.state.n += n) },
-  });
+  const Bank = entity("Bank", { state: {}, shared: { trace: (c) => c.headers.traceparent } });
   const User = entity("User", {
     state: {},
     shared: {
-      pay: (c) => new Promise((done) => queue.push(() => done(c.call(Bank, "b").add(100)))),
+      ask: (c) => new Promise((done) => queue.push(() => done(c.call(Bank, "b").trace()))),
       work: () => void queue.pop()?.(),
     },
   });
   const sandbox = new Sandbox(Bank, User);
-  for (let attempt = 0; attempt < 2; attempt++) {
-    const paying = sandbox.entity(User, "bob", "order").pay();
-    await until(() => queue.length > 0);
-    await sandbox.entity(User, "alice").work();
-    assert.equal(await paying, 100);
-  }
+  const traceparent = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`;
+  const asking = sandbox.entity(User, "bob", { headers: { traceparent } }).ask();
+  await until(() => queue.length > 0);
+  await sandbox.entity(User, "alice").work();
+  assert.equal(await asking, traceparent);
+});
+
+test("a reminder may set itself again with other arguments, but a turn not two", async () => {
+  const Timer = entity("Timer", {
+    state: { last: 0 },
+    turns: {
+      count(c, n: number) {
+        c.remind("count", { afterMs: HOUR, args: [(c.state.last = n) + 1] });
+      },
+      twice: (c) => [1, 2].forEach((n) => c.remind("count", { afterMs: HOUR, args: [n] })),
+    },
+    shared: { last: (c) => c.state.last },
+  });
+  const sandbox = new Sandbox(Timer);
+  await assert.rejects(sandbox.entity(Timer, "a").twice(), /already set/);
+  await sandbox.entity(Timer, "a").count(0);
+  await sandbox.advance(3 * HOUR);
+  assert.equal(await sandbox.entity(Timer, "a").last(), 3);
 });

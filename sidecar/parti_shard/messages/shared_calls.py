@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-DEPTH_MAX: Final = 7  # shared methods nest 6 deep, and the deepest may call a turn
+DEPTH_MAX: Final = 7  # shared methods nest 6 deep, and under 0.14 the deepest may call a turn
 
 
 class _Call(msgspec.Struct):

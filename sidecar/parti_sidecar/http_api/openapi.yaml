@@ -114,8 +114,6 @@ paths:
             The result, saved once. A request that accepts text/event-stream gets one event with an
             id and `chunk` for each chunk, and last `end`, or `error` with the body of a failure.
             The header Parti-Undefined marks a null that stands for JavaScript's undefined.
-            Parti-Other-Arguments tells a call with a depth that it got the answer of an earlier
-            call with its id and other arguments.
           headers: &call_id {Parti-Call-Id: {required: true, schema: {type: string}}}
           content: {application/json: {schema: {}}, text/event-stream: {}}
         "404": *failure

@@ -23,8 +23,9 @@ KEYS, TIMEOUT_S = 1_000, 2.5
 class Account(parti.Entity):
     turns: int = 0
 
-    async def add(self) -> None:
-        self.turns += 1
+    @parti.shared
+    async def add(self) -> int:
+        return self.turns + 1
 
     @parti.shared
     async def pay(self) -> None:
@@ -36,8 +37,9 @@ class NextAccount(Account, name="Account"):
 
     version = 2
 
-    async def credit(self) -> None:
-        self.turns += 1
+    @parti.shared
+    async def credit(self) -> int:
+        return self.turns
 
     @parti.shared
     async def pay(self) -> None:

@@ -148,10 +148,10 @@ def fail_through_a_move(cluster, address):
 
 
 def check_trace(command, sidecar, collector):
-    """One trace has a web request, its entity, that entity's call, and the callee's tell."""
+    """One trace has a web request, a shared method with its call, and a turn with its tell."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    names = ["GET", "Shop.checkout", "Shop.reserve", "Shop.ship"]
+    names = ["GET", "Shop.checkout", "Shop.order", "Shop.reserve", "Shop.ship"]
 
     def was_served():
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, WAIT_S)) as link:
@@ -172,7 +172,7 @@ def check_trace(command, sidecar, collector):
     assert sorted(span.name for span in spans.values()) == names
     assert len({span.trace_id for span in spans.values()}) == 1
     parents = {x.name: spans[x.parent_id].name for x in spans.values() if x.name != "GET"}
-    nested = dict(zip(names[1:], names, strict=False))
+    nested = dict(zip(names[1:], ["GET", "GET", *names[1:3]], strict=True))
     assert parents == (nested if sys.executable in command else dict.fromkeys(nested, "GET"))
 
 

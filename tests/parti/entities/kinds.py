@@ -55,13 +55,13 @@ class Log(parti.Entity):
 
     @parti.shared
     async def chain(self, keys: list[str], gate: str = "") -> int:
-        """Call each key's entity from the previous one; the last entity adds a line."""
+        """Call each key's entity from the previous one; the last counts its lines."""
         if len(keys) > 1:
             return await self.entity(Log, keys[0], timeout=100).chain(keys[1:])
-        count = await self.entity(Log, keys[0], timeout=100).add()
+        count = len(await self.entity(Log, keys[0], timeout=100).read())
         if gate:
             await GATES[gate].pass_through()
-            count = await self.entity(Log, keys[0]).add()
+            count = len(await self.entity(Log, keys[0]).read())
         return count
 
 

@@ -105,19 +105,21 @@ async def test_call_chains_finish_when_they_outnumber_the_credits(
     monkeypatch.setattr("parti_common.entities.attempts.PAUSES", Schedule(20, 100))
     async with Sandbox(Log) as box:
         log = box.entity(Log, "a", timeout=100)
+        await log.add()
         counts = await gather(*(log.chain(["b", "a", "a"]) for _ in range(100)))
-        assert sorted(counts) == list(range(1, 101))
+        assert counts == [1] * 100
         assert box.worker.entity_counts.busy
 
 
-async def test_a_chain_interrupted_by_a_move_is_retried_without_a_second_effect(
+async def test_a_chain_interrupted_by_a_move_is_retried(
     box: Sandbox,
 ) -> None:
     chain = ensure_future(box.entity(Log, "a").chain(["a"], "g"))
     await GATES["g"].reached.wait()
     await box.move("a")
+    await box.entity(Log, "a").add()
     GATES["g"].open.set()
-    assert await chain == 2
+    assert await chain == 1
 
 
 async def test_a_call_is_not_executed_if_the_store_stays_unavailable(

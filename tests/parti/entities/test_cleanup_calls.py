@@ -20,6 +20,7 @@ STEPS: list[str] = []
 
 
 class Room(parti.Entity):
+    @parti.shared
     async def note(self, step: str) -> None:
         STEPS.append(step)
 
@@ -115,4 +116,4 @@ async def test_neither_does_a_move_wait_for_a_shared_method(box):
     await until(lambda: "waiting" in STEPS)
     await box.move(OWN)
     await visit
-    assert STEPS.count("joined") == STEPS.count("left") == 1
+    assert STEPS.count("joined") == STEPS.count("left") == 2  # once for each run

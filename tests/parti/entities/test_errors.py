@@ -103,4 +103,4 @@ async def test_a_move_ends_a_shared_call_after_a_failed_task_group(box: Sandbox)
     async with asyncio.timeout(30):
         await box.move("a")
     GATES["g"].open.set()
-    assert await call == 2
+    assert await call == 0

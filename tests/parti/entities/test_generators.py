@@ -308,9 +308,10 @@ async def test_tells_other_entities_and_blocking_clients_run_generators(box: San
 
     await box.entity(Chat, "k").speak_later()
     await box.advance()
-    assert await rest(box.entity(Chat, "j").relay("k")) == ["A", "B"]
+    with pytest.raises(parti.HandlerFailed, match=r"Chat\.speak is a turn"):
+        await rest(box.entity(Chat, "j").relay("k"))
     assert await asyncio.to_thread(blocking) == (["c"], True)
-    assert await box.entity(Chat, "k").read() == ["told", "a", "b", "c"]
+    assert await box.entity(Chat, "k").read() == ["told", "c"]
 
 
 async def test_a_cancelled_turn_changes_nothing_and_stays_cancelled(box: Sandbox) -> None:

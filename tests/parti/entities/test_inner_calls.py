@@ -1,21 +1,19 @@
-"""A repeated shared method takes no call for another, and returns nothing unsaved."""
+"""A shared method calls no turn, and returns nothing unsaved."""
 
 from __future__ import annotations
 
 import asyncio
-import itertools
+import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 import pytest
 
 import parti
-from parti.entities._model.inner_calls import Place, Sequence
+from parti.entities._model.wire import pack
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES
 from tests.support.waiting import until
-
-RUNS: list[list[int]] = []  # the amounts of each run of `pay`
 
 
 class Account(parti.Entity):
@@ -28,21 +26,17 @@ class Account(parti.Entity):
     async def trickle(self, cents: int) -> AsyncIterator[int]:
         yield await self.add(cents)
 
+    @parti.shared
     async def read(self) -> list[int]:
         return self.booked
 
     @parti.shared
-    async def pay(self, how: str) -> list[int]:
-        async def one(cents: int) -> int:
-            account = self.entity(Account, "b", call_id=str(cents) if how == "ids" else None)
-            if how == "stream":
-                return sum([chunk async for chunk in account.trickle(cents)])
-            return await account.add(cents)
-
-        try:
-            return list(await asyncio.gather(*map(one, RUNS.pop(0))))
-        except parti.NotExecuted as error:
-            raise parti.EntityError(error.reason.name, str(error)) from None
+    async def pay(self, how: str) -> None:
+        account = self.entity(Account, "b", call_id="1" if how == "id" else None)
+        await account.read()
+        if how == "stream":
+            await anext(account.trickle(1))
+        await (asyncio.gather(account.add(1)) if how == "task" else account.add(1))
 
 
 @dataclass
@@ -88,53 +82,37 @@ async def box() -> AsyncIterator[Sandbox]:
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize("how", ["call", "stream", "ids"])
-async def test_a_repeat_in_any_order_books_each_amount_once_or_fails(box: Sandbox, how: str):
-    amounts, booked = [1, 20, 300], []
-    for count, order in itertools.product((1, 2, 3), itertools.permutations(amounts)):
-        RUNS[:] = [amounts[:count], list(order)]
-        await box.restart()
-        name = f"{count}{order}"
-        if how == "ids":
-            RUNS[:] = [[1000 * len(booked) + x for x in run] for run in RUNS]
-        repeated, before = RUNS[1], len(booked)
-        await box.entity(Account, "a", call_id=name).pay(how)
-        if how == "ids" or order[:count] == tuple(amounts[:count]):
-            assert await box.entity(Account, "a", call_id=name).pay(how) == repeated
-            booked = await box.entity(Account, "b").read()
-            assert sorted(booked[before:]) == sorted(repeated)
-            continue
-        with pytest.raises(parti.EntityError, match=r"CONFLICT.*of 'b'.*its own call_id"):
-            await box.entity(Account, "a", call_id=name).pay(how)
-        booked = await box.entity(Account, "b").read()
-        assert booked[before:] == amounts[:count]
+@pytest.mark.parametrize("how", ["call", "stream", "id", "task"])
+async def test_a_shared_method_can_call_no_turn(box: Sandbox, how: str):
+    with pytest.raises(parti.HandlerFailed, match=r"Account\.\w+ is a turn.*send tells"):
+        await box.entity(Account, "a").pay(how)
+    assert await box.entity(Account, "b").read() == []
 
 
-@pytest.mark.slow
-async def test_a_call_begins_however_many_before_it_have_left_while_they_waited():
-    sequence = Sequence("Account.add of 'b'")
-    first, *cancelled, last = (Place(sequence) for _ in range(2_000))
-    waiting = asyncio.create_task(last.wait())
-    for place in cancelled:
-        place.leave()
-    assert not (await asyncio.wait({waiting}, timeout=0.001))[0]
-    first.leave()
-    await until(waiting.done)
-
-
-async def test_a_single_call_whose_arguments_vary_gets_its_first_answer(box: Sandbox):
-    RUNS[:] = [[1], [2]]
+async def test_a_shared_method_may_reuse_an_id_and_writes_nothing(box: Sandbox):
     for _ in range(2):
-        assert await box.entity(Account, "a", call_id="7").pay("call") == [1]
+        assert await box.entity(Account, "a", call_id="7").read() == []
+    assert box.worker.entity_counts.receipt_bytes == 0
 
 
-async def test_the_calls_of_a_method_without_a_chosen_id_are_compared_too(box: Sandbox):
-    before = box.worker.entity_counts.receipt_bytes
-    await box.entity(Account, "c").add(1)
-    plain = box.worker.entity_counts.receipt_bytes - before
-    RUNS[:] = [[1]]
-    await box.entity(Account, "a").pay("call")
-    assert box.worker.entity_counts.receipt_bytes - before > 2 * plain
+@pytest.mark.slow_cases
+@pytest.mark.parametrize(
+    ("all_updated", "name", "encode", "runs"),
+    [
+        (True, "chosen", json.dumps, False),
+        (False, "chosen", json.dumps, True),
+        (True, f"{'a' * 32}-2", json.dumps, True),  # its run began before the level rose
+        (False, "~shared-a-1", json.dumps, False),  # its host has seen the level first
+        (True, "a" * 32, pack, True),  # from a Python worker of 0.14
+    ],
+)
+async def test_a_receiver_refuses_all_turns_of_a_run_or_none(box, all_updated, name, encode, runs):
+    assert box.worker._attachment.shared_calls_only
+    box.worker._attachment.shared_calls_only = all_updated
+    call = encode({"call": "Account.add", "args": [1], "id": name, "depth": 1})
+    reply = await box.client.send(key="b", payload=call)
+    assert (b"is a turn" not in reply.payload) == runs
+    assert await box.entity(Account, "b").read() == [1] * runs
 
 
 @pytest.mark.slow_cases

@@ -1,8 +1,7 @@
-"""The timeouts of a shared method's calls, and its outcome when one of them is cut off."""
+"""The timeouts of a shared method's calls, and its outcome when one of them fails."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
@@ -13,14 +12,13 @@ from parti.entities.testing import Sandbox
 
 
 class Purse(parti.Entity):
-    cents: int = 0
-
+    @parti.shared
     async def add(self, cents: int) -> int:
-        self.cents += cents
-        return self.cents
+        return cents
 
+    @parti.shared
     async def trickle(self) -> AsyncIterator[int]:
-        yield await self.add(5)
+        yield 5
 
     @parti.shared
     async def pay(self, keys: list[str], how: str, wait: float | None = None) -> None:
@@ -28,9 +26,6 @@ class Purse(parti.Entity):
             purse = self.entity(Purse, key, **({"timeout": wait} if wait else {}))
             if how == "stream":
                 _ = [each async for each in purse.trickle()]
-            elif how == "group":
-                async with asyncio.TaskGroup() as group:
-                    group.create_task(purse.add(5))
             else:
                 try:
                     await purse.add(5)
@@ -76,20 +71,10 @@ async def test_only_a_call_without_a_timeout_inherits_the_deadline(timeouts, how
         assert timeouts["b"] == 30
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("how", ["call", "stream", "group"])
-@pytest.mark.parametrize("keys", [["b", "shed"], ["late"]])
-async def test_a_method_that_is_cut_off_after_a_turn_may_have_run_has_an_unknown_outcome(keys, how):
-    async with Sandbox(Purse) as box:
-        await box.entity(Purse, "a").pay(["b"], how)
-        with pytest.raises(parti.UnknownOutcome):
-            await box.entity(Purse, "a", timeout=1.5).pay(keys, how)
-
-
-async def test_other_failures_are_reported_at_once():
+async def test_failures_are_reported_at_once():
     async with Sandbox(Purse) as box:
         pay = box.entity(Purse, "a", timeout=20).pay
-        for keys, wait in [(["shed"], None), (["b", "wrong"], None), (["b", "shed"], 10.0)]:
+        for keys, wait in [(["b", "shed"], None), (["late"], None), (["wrong"], 10.0)]:
             with pytest.raises(parti.HandlerFailed, match=keys[-1]):
                 await pay(keys, "call", wait)
         with pytest.raises(parti.EntityError, match="declined"):

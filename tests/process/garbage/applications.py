@@ -101,7 +101,7 @@ class Log(parti.Entity):
 
     async def later(self, text: str) -> str:
         self.tell(Log.due, f"told {self.key}", text)
-        self.remind(Log.due, text, after=0)
+        self.remind(Log.due, text, after=0, name="due")
         return text
 
     async def due(self, text: str) -> None:
@@ -113,7 +113,7 @@ class Log(parti.Entity):
 
     @parti.shared
     async def nested(self, text: str) -> str:
-        return await self.entity(Log, f"inner {self.key}").turn(text)
+        return await self.entity(Log, f"inner {self.key}").read(text)
 
     @parti.shared
     async def watch(self, text: str) -> AsyncIterator[str]:

@@ -1,7 +1,7 @@
 """Generates graphs of calls between entities, which `nodes.py` and `nodes.mjs` execute.
 
-A graph is a tree of gathers. Only shared methods wait for other calls, so it has no cycle of turns,
-but it may return to any entity. Each call returns the number of calls that it stands for.
+A graph is a tree of gathers. All of its methods are shared,
+and it may return to any entity. Each call returns the number of calls that it stands for.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ KEYS: Final = _keys()
 class Gather:
     """Concurrent calls of one method. Each call of `run` makes all the gathers in `then`."""
 
-    method: str  # "run" is shared, "add" a turn, "tick" a turn that yields, "watch" a subscription
+    method: str  # "run" and "read" return once, and "watch" is a subscription
     width: int = 1
     keys: int = 1  # how many keys of each partition are called, or `CALLERS_KEY`
     partition: int = 0
@@ -71,9 +71,9 @@ def generate(seed: int, calls_max: int) -> Graph:
     rng = Random(seed)
     subscriptions = Gather("watch", rng.choice((0, 0, 100, 128)), rng.choice((1, 1, 4, 128)))
     # A nested subscription needs one of the 128 that a partition allows.
-    leaves = ("add", "add", "add", "run", "tick", *["watch"] * (subscriptions.width < 128))
+    leaves = ("read", "read", "read", "run", *["watch"] * (subscriptions.width < 128))
     while True:
-        levels = rng.choice((1, 2, 2, 3, 3, 4, DEPTH_MAX + 1))
+        levels = rng.choice((1, 2, 2, 3, 3, 4, DEPTH_MAX))
         widths = [1] * levels
         total = rng.choice((300, 600, 1_000, WIDTH_MAX))
         outer = rng.choice((1, 1, 4, 40))
@@ -91,9 +91,7 @@ def _shared(rng: Random, widths: list[int], leaves: tuple[str, ...]) -> Gather:
     if widths[1:]:
         gather.then.append(_shared(rng, widths[1:], leaves))
     if not widths[1:] or rng.random() < 0.25:
-        # The deepest shared method may call only turns, but its depth is not known here.
-        methods = leaves if widths[1:] else [each for each in leaves if each in ("add", "tick")]
-        gather.then.append(_aimed(rng, rng.choice(methods), 1))
+        gather.then.append(_aimed(rng, rng.choice(leaves), 1))
     return gather
 
 

@@ -1,6 +1,5 @@
 // The entities of nodes.py for the entity host. The argument is a file with the keys of graphs.py.
 
-import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as parti from "parti";
@@ -15,30 +14,19 @@ function keyOf({ keys, partition }, number, callersKey) {
 }
 
 async function call(c, gather, number, timeoutS) {
-  const options = { id: randomUUID(), timeoutMs: timeoutS * 1000 };
+  const options = { timeoutMs: timeoutS * 1000 };
   const target = c.call(kinds[gather.kind], keyOf(gather, number, c.key), options);
   if (gather.method === "run") return target.run(gather, number, timeoutS);
-  if (gather.method === "add") return target.add();
-  let count = 0;
-  for await (const chunk of target[gather.method]()) {
-    count += chunk;
-    if (gather.method === "watch") break;
-  }
-  return count;
+  if (gather.method === "read") return target.read();
+  for await (const chunk of target.watch()) return chunk;
 }
 
 const node = (name) =>
   parti.entity(name, {
-    state: { turns: 0 },
-    turns: {
-      add: (c) => (c.state.turns++, 1),
-      async *tick(c) {
-        c.state.turns++;
-        yield 1;
-      },
-    },
+    state: {},
     watches: { watch: () => 1 },
     shared: {
+      read: () => 1,
       async run(c, gather, number, timeoutS) {
         await sleep(gather.pause_ms);
         const calls = gather.then.flatMap((each) =>

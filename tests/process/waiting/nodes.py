@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import uuid
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing
 from typing import Any
@@ -22,15 +21,11 @@ async def gathered(
     plain = msgspec.to_builtins(gather)
 
     async def call(own: int) -> int:
-        # Without ids, the turns of one entity would be sent one after the other.
-        options = {"call_id": uuid.uuid4().hex, "timeout": timeout_s}
-        target = entity(KINDS[gather.kind], gather.key(own, key), **options)
+        target = entity(KINDS[gather.kind], gather.key(own, key), timeout=timeout_s)
         if gather.method == "run":
             return await target.run(plain, own, timeout_s)
-        if gather.method == "add":
-            return await target.add()
-        if gather.method == "tick":
-            return sum([chunk async for chunk in target.tick()])
+        if gather.method == "read":
+            return await target.read()
         async with aclosing(target.watch()) as chunks:
             return await anext(chunks)
 
@@ -39,15 +34,9 @@ async def gathered(
 
 
 class Left(parti.Entity):
-    turns: int = 0
-
-    async def add(self) -> int:
-        self.turns += 1
+    @parti.shared
+    async def read(self) -> int:
         return 1
-
-    async def tick(self) -> AsyncIterator[int]:
-        self.turns += 1
-        yield 1
 
     @parti.shared
     async def watch(self) -> AsyncIterator[int]:

@@ -30,26 +30,26 @@ def callers(width, keys, partition=0, kind="Left"):
     return Gather("run", width, keys, partition, kind, pause_ms=300)
 
 
-def own_turn():
-    return Gather("add", keys=CALLERS_KEY)
+def own_read():
+    return Gather("read", keys=CALLERS_KEY)
 
 
 # Each of them fills one budget with calls that wait.
 SMALL = {
-    "a key": Graph(chain(Gather("run", partition=1), callers(300, 1), own_turn())),
-    "a partition": Graph(chain(callers(700, KEYS_PER_PARTITION), own_turn())),
-    "a key with subscriptions": Graph(chain(callers(200, 1), own_turn()), Gather("watch", 128)),
+    "a key": Graph(chain(Gather("run", partition=1), callers(300, 1), own_read())),
+    "a partition": Graph(chain(callers(700, KEYS_PER_PARTITION), own_read())),
+    "a key with subscriptions": Graph(chain(callers(200, 1), own_read()), Gather("watch", 128)),
 }
 LARGE = {
-    "the widest gather": Graph(chain(Gather("run"), callers(2_000, 1), own_turn())),
+    "the widest gather": Graph(chain(Gather("run"), callers(2_000, 1), own_read())),
     "an entity at every depth": Graph(
-        chain(*(callers(1_000 if n == 0 else 1, 1) for n in range(7)), own_turn())
+        chain(*(callers(1_000 if n == 0 else 1, 1) for n in range(6)), own_read())
     ),
     "the credits of a worker": Graph(
         chain(
             callers(4_000, 1, ALL_PARTITIONS),
-            *(callers(1, CALLERS_KEY) for _ in range(6)),
-            own_turn(),
+            *(callers(1, CALLERS_KEY) for _ in range(5)),
+            own_read(),
         ),
         Gather("watch", 2_000, 1, ALL_PARTITIONS),
     ),

@@ -24,8 +24,11 @@ var (
 		t.State.Count++
 		return t.State.Count, nil
 	})
+	read = parti.NewShared(counter, "read", func(s *parti.Shared[Counter], _ parti.None) (int, error) {
+		return s.State.Count, nil
+	})
 	relay = parti.NewShared(counter, "relay", func(s *parti.Shared[Counter], _ parti.None) (int, error) {
-		return add.Call(s.Context(), s, s.Key, parti.None{})
+		return read.Call(s.Context(), s, s.Key, parti.None{})
 	})
 	counts = parti.NewWatch(counter, "counts", func(s *parti.Shared[Counter], _ parti.None) (int, error) {
 		return s.State.Count, nil
@@ -54,6 +57,7 @@ func useClient() {
 	ctx, client := context.Background(), must(parti.NewClient(""))
 	var calls, readers, reading sync.WaitGroup
 	for range 20 {
+		calls.Go(func() { must(add.Call(ctx, client, "a", parti.None{})) })
 		calls.Go(func() { must(relay.Call(ctx, client, "a", parti.None{})) })
 	}
 	calls.Wait()

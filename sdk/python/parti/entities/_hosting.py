@@ -22,7 +22,7 @@ from parti.entities._model.json_forms import (
     value_as_json,
 )
 from parti.entities._model.logs import EntriesDroppedError, Logs, ReadTooLargeError
-from parti.entities._model.plans import add_reminder, add_tell, checked_span_ms
+from parti.entities._model.plans import add_reminder, add_tell, checked_span_ms, delay_ms
 from parti.entities._model.saved_fields import entry_as_json, json_entry
 from parti.entities._model.wire import (
     JSON_PLAN,
@@ -38,6 +38,7 @@ from parti.entities._model.wire import (
 from parti.entities._runtime.admission import BusyError
 from parti.entities._runtime.code import Code, InterruptedCallError, RefusedError, Target
 from parti.entities._runtime.common import EntityCounts
+from parti.entities._runtime.nested_turns import id_for_calls
 from parti.entities._runtime.receipts import receipt_id
 from parti.entities._runtime.records import Cell, Effect
 from parti.entities._runtime.releases import RenamedError
@@ -76,9 +77,11 @@ __all__ = [
     "answer",
     "checked_name",
     "checked_span_ms",
+    "delay_ms",
     "entity_key",
     "entity_limits",
     "entry_as_json",
+    "id_for_calls",
     "is_json_state",
     "json_digest",
     "json_entry",

@@ -62,7 +62,8 @@ var (
 	})
 	_       = parti.NewTurn(shop, "expected", func(*turn, none) (none, error) { return none{}, parti.NewEntityError("Expected") })
 	ship    = parti.NewTurn(shop, "ship", func(*turn, none) (none, error) { return none{}, nil })
-	reserve = parti.NewTurn(shop, "reserve", func(t *turn, _ none) (none, error) {
+	reserve = parti.NewShared(shop, "reserve", func(*parti.Shared[state], none) (none, error) { return none{}, nil })
+	order   = parti.NewTurn(shop, "order", func(t *turn, _ none) (none, error) {
 		ship.Tell(t, "depot", none{})
 		return none{}, nil
 	})
@@ -76,7 +77,9 @@ func web(w http.ResponseWriter, r *http.Request) {
 	defer span.End()
 	client, err := parti.NewClient("")
 	check(err)
-	_, err = checkout.Call(ctx, client, "cart", none{}, withTrace(ctx))
+	if _, err = checkout.Call(ctx, client, "cart", none{}, withTrace(ctx)); err == nil {
+		_, err = order.Call(ctx, client, "cart", none{}, withTrace(ctx))
+	}
 	check(err)
 	w.WriteHeader(http.StatusNoContent)
 }

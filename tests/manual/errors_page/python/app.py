@@ -54,7 +54,11 @@ class Shop(parti.Entity):
     async def checkout(self) -> None:
         await self.entity(Shop, "stock").reserve()
 
+    @parti.shared
     async def reserve(self) -> None:
+        pass
+
+    async def order(self) -> None:
         self.tell(Shop.ship, "depot")
 
     async def ship(self) -> None:
@@ -65,6 +69,7 @@ class Web(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         with trace.get_tracer("web").start_as_current_span("GET"), parti.SyncClient() as client:
             client.entity(Shop, "cart").checkout()
+            client.entity(Shop, "cart").order()
         self.send_response(204)
         self.end_headers()
 

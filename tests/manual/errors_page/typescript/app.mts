@@ -38,16 +38,21 @@ const Shop = entity("Shop", {
     expected() {
       throw new EntityError("Expected");
     },
-    reserve: (c) => c.tell(Other, "depot").ship(),
+    order: (c) => c.tell(Other, "depot").ship(),
     ship() {},
   },
-  shared: { shared: (c) => fail(c), checkout: (c) => c.call(Other, "stock").reserve() },
+  shared: {
+    shared: (c) => fail(c),
+    checkout: (c) => c.call(Other, "stock").reserve(),
+    reserve() {},
+  },
 });
 
 if (process.argv[2]) {
   createServer((_, response) =>
     trace.getTracer("web").startActiveSpan("GET", async (span) => {
       await call(Shop, "cart", { headers: traceHeaders() }).checkout();
+      await call(Shop, "cart", { headers: traceHeaders() }).order();
       span.end();
       response.writeHead(204).end();
     }),

@@ -17,6 +17,10 @@ class Till(parti.Entity):
     async def add(self, order: Order) -> None:
         self.last = order
 
+    @parti.shared
+    async def is_last(self, order: Order) -> bool:
+        return self.last == order
+
 
 if __name__ == "__main__":
     parti.EntityWorker(Till, store=sys.argv[1]).run_forever()

@@ -1,4 +1,4 @@
-"""The second version. Workers of the first refuse its calls of `add` until they are updated."""
+"""The second version. Workers of the first refuse its calls of `is_last` until they are updated."""
 
 import asyncio
 import sys
@@ -26,9 +26,13 @@ class Till(parti.Entity, previous=till_v1.Till):
         self.last = order
 
     @parti.shared
+    async def is_last(self, order: Order) -> bool:
+        return self.last == order
+
+    @parti.shared
     async def act(self, how: str, other: str) -> None:
         def add(timeout):
-            return self.entity(Till, other, timeout=timeout).add(Order(1))
+            return self.entity(Till, other, timeout=timeout).is_last(Order(1))
 
         if how == "call":
             await add(0.3)

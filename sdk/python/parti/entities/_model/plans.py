@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import secrets
 
 from parti._context.tracing import current_span_headers
@@ -21,10 +22,14 @@ def add_tell(turn: Turn, kind: str, key: str, plan: Plan) -> None:
     turn.tells.append((kind, entity_key(key), _counted(turn, plan)))
 
 
-def add_reminder(turn: Turn, name: str, plan: Plan) -> None:
+def add_reminder(turn: Turn, name: str, plan: Plan, *, unnamed: bool) -> None:
     """Set a reminder, replacing the one of that name; raise ValueError if it is too large."""
     plan.nonce = secrets.randbits(63)
-    turn.reminders[name] = plan.at_ms, _counted(turn, plan)
+    data, earlier = _counted(turn, plan), turn.reminders.get(name)
+    is_cancelled = earlier is None and (turn.erases or name in turn.reminders)
+    if unnamed and not is_cancelled:
+        turn.unnamed = [*turn.unnamed, (name, plan, earlier[1] if earlier else None)]
+    turn.reminders[name] = plan.at_ms, data
 
 
 def _counted(turn: Turn, plan: Plan) -> bytes:
@@ -38,3 +43,9 @@ def checked_span_ms(span_ms: float, what: str) -> int:
     if abs(span_ms) > limits.SPAN_S_MAX * 1000:
         raise ValueError(f"the {what} of a reminder must be below 1,000 years")
     return round(span_ms)
+
+
+def delay_ms(span_ms: float) -> int:
+    """Check a reminder's delay, and round it up from whole microseconds."""
+    checked_span_ms(span_ms, "delay")
+    return math.ceil(round(span_ms, 3))

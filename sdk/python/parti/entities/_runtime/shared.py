@@ -1,31 +1,26 @@
 """Runs shared methods, which read a saved state beside the turns and may call other entities.
 
-A shared method has no receipt: a repeat runs it again, and its own calls get the same ids. With
-other arguments, those calls would get the first call's answers and not run. So once a method calls
-entities, the hash of its arguments is remembered under the id that its caller chose.
+A shared method changes nothing and calls only shared methods, so it needs no receipt: a repeat runs
+it again.
 """
 
 from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import Awaitable
 
-from parti._errors import Executed
 from parti._limits import TIMEOUT_MS_MAX
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.activity import SharedCall
 from parti.entities._model.answers import answer
 from parti.entities._model.logs import Logs
-from parti.entities._model.values.codec import warn_once
 from parti.entities._runtime.admission import Admission, BusyError, check_shared_room
 from parti.entities._runtime.cleanup_calls import CleanupCalls
 from parti.entities._runtime.code import Code
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.logs import open_logs
 from parti.entities._runtime.python.time_limit import limited
-from parti.entities._runtime.repeats import Repeats
 from parti.entities._runtime.request import Request
 
 
@@ -37,11 +32,9 @@ class SharedCalls:
         common: Common,
         code: Code,
         admission: Admission,
-        repeats: Repeats,
         cleanups: CleanupCalls,
     ) -> None:
         self._cleanups = cleanups
-        self._repeats = repeats
         self._common = common
         self._code = code
         self._admission = admission
@@ -63,9 +56,6 @@ class SharedCalls:
             if logs is not None and cell.unsaved is None:
                 # The code may read the cell instead of `state` now, so the logs must match both.
                 state, logs.saved = cell.state, cell.logs
-            if not (request.call.generated or depth):
-                request.identify()
-                self._repeats.compare_arguments(request, self._repeats.first_arguments(request))
             check_shared_room(cell, depth, limits.PLACES * (depth + 1) - self._count)
             cell.shared_calls += 1
             try:
@@ -93,17 +83,15 @@ class SharedCalls:
 
         def on_first_call() -> None:
             watch.append(self._common.spawn(end_at_move()))
-            if not cell.holding.dropped and (receipt := self._repeats.arguments_receipt(request)):
-                self._admission.committer.remember(cell, receipt)
 
         sent = request.message
         shared = SharedCall(call, cell.id[1], timeout_s, on_first_call, sent.headers, logs, sent)
         shared.await_call = functools.partial(self._cleanups.call, request)
         try:
             run = self._code.shared(cell, state, request.target, shared, msgpack=msgpack)
-            return await limited(limit, _held_if_cut_off(shared, run))
+            return await limited(limit, run)
         except GiveBack as error:
-            if not shared.call_counts:
+            if not shared.has_called:
                 raise
             text = f"{call.call} had called other entities; then: {error}"
             return answer(msgpack=msgpack, unknown=text)
@@ -116,23 +104,3 @@ class SharedCalls:
         finally:
             for task in watch:
                 task.cancel()
-
-
-async def _held_if_cut_off(shared: SharedCall, run: Awaitable[bytes]) -> bytes:
-    """Return a method's answer, or wait to be interrupted if its deadline has cut it off halfway.
-
-    Its outcome is then unknown, which tells the caller to repeat it; a failure would not. Before
-    the deadline, the SDKs would repeat it by themselves and add to the overload.
-    """
-    try:
-        return await run
-    except Exception as error:
-        if shared.cut_off is None or isinstance(error, GiveBack):
-            raise
-        if shared.cut_off is Executed.NO and sum(shared.call_counts.values()) == 1:
-            raise
-        warn_once(
-            f"{shared.call.call} raised {type(error).__name__} after its deadline had cut off one "
-            "of its calls. Its outcome is unknown: repeat it under the same call_id"
-        )
-    return await asyncio.Future[bytes]()

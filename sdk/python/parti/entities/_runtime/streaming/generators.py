@@ -81,7 +81,7 @@ class Generators:
             if not cell.state:
                 await self._admission.load(request)
             yield b""  # confirms the subscription, whose first chunk may take long
-            # Without an id, each run's calls get new ids, and not the answers of an earlier run.
+            # Without an id, each run gets another from `id_for_calls`.
             call = replace(request.call, id="")
             shared = SharedCall(call, cell.id[1], request.message.remaining, lambda: None)
             shared.given_headers, shared.subscription = request.message.headers, request.call
