@@ -62,4 +62,6 @@ class Chat(parti.Entity):
 
 
 if __name__ == "__main__":
-    parti.EntityWorker(Chat, store=os.environ.get("STORE", "sqlite:///chats.db")).run_forever()
+    # An answer's id is its position, which an early reader must not block for a day.
+    store = os.environ.get("STORE", "sqlite:///chats.db")
+    parti.EntityWorker(Chat, store=store, remember_calls=300).run_forever()

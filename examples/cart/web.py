@@ -44,7 +44,9 @@ async def total(user: User) -> dict[str, int]:
 
 
 @app.exception_handler(parti.NotExecuted)
-async def not_executed(_: Request, __: Exception) -> JSONResponse:
+async def not_executed(_: Request, error: parti.NotExecuted) -> JSONResponse:
+    if error.reason is parti.Reason.CONFLICT:
+        return JSONResponse({"detail": "This Idempotency-Key belongs to another request."}, 409)
     return JSONResponse({"detail": "Nothing was changed. Try again."}, 503)
 
 

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 
 class BusyError(Exception):
-    """The model is overloaded. This is no `EntityError`, so parti retries a tell or reminder."""
+    """The model is overloaded. This is no `EntityError`, which a call's id would keep."""
 
 
 class Call(NamedTuple):

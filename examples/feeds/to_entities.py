@@ -1,8 +1,9 @@
-"""Run a source's records as calls of entities: `python to_entities.py STREAM`.
+"""Run a source's records as calls of entities: `python to_entities.py STREAM [GENERATION]`.
 
 An `EntityWorker` takes no sources, so run this beside any number of the cluster's sidecars: a lock
 lets one of them read. After a failure it exits, and the next reader continues at the saved
-positions. `parti feeds` does not show those.
+positions. `parti feeds` does not show those. Another generation reads the stream from its start,
+and runs each record again.
 """
 
 import asyncio
@@ -25,8 +26,11 @@ class Account(parti.Entity):
         return self.balance
 
 
-async def follow(client: parti.Client, lock: parti.Lock, source: Source, partition: int) -> None:
-    key = f"positions/{source.name}/{partition}"
+async def follow(
+    client: parti.Client, lock: parti.Lock, source: Source, partition: int, generation: str = ""
+) -> None:
+    name = f"{source.name}/{partition}" + (generation and f"/generation {generation}")
+    key = f"positions/{name}"
     saved = await client.kv.get(key)
     position = saved.value.decode() if saved else ""
     while True:
@@ -34,7 +38,7 @@ async def follow(client: parti.Client, lock: parti.Lock, source: Source, partiti
             lock.check()
             if isinstance(read, Record):
                 # A repeated record has the same id, so the entity does not run it again.
-                call_id = f"{source.name}/{partition}/{read.position}"
+                call_id = f"{name}/{read.position}"
                 account = client.entity(Account, read.key.decode(), call_id=call_id)
                 await account.deposit(int(read.payload))
             elif isinstance(read, Gap):
@@ -47,7 +51,7 @@ async def follow(client: parti.Client, lock: parti.Lock, source: Source, partiti
         await asyncio.sleep(PAUSE_S)
 
 
-async def main(stream: str) -> None:
+async def main(stream: str, generation: str = "") -> None:
     async with (
         parti.Client() as client,
         client.lock(f"to-entities/{stream}") as lock,
@@ -55,7 +59,7 @@ async def main(stream: str) -> None:
         asyncio.TaskGroup() as readers,
     ):
         for partition in range(source.partitions):
-            readers.create_task(follow(client, lock, source, partition))
+            readers.create_task(follow(client, lock, source, partition, generation))
 
 
 if __name__ == "__main__":

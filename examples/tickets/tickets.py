@@ -106,9 +106,8 @@ class Order(parti.Entity):
             self.tell(Show.hold, show, self.key, seats)
 
     async def held(self, cents: int) -> None:
-        if self.status == "holding":  # `expired` may have overtaken this tell
-            self.status, self.cents = "paying", cents
-            self.tell(Account.charge, self.buyer, self.key, cents)
+        self.status, self.cents = "paying", cents
+        self.tell(Account.charge, self.buyer, self.key, cents)
 
     async def unavailable(self) -> None:
         self.status = "unavailable"

@@ -46,15 +46,16 @@ def test_the_test_of_the_guide_passes_with_the_option_shown(tmp_path: Path) -> N
 
 
 async def test_an_order_repeats_only_its_failed_step_under_one_key(monkeypatch) -> None:
-    bank = SimpleNamespace(charge=AsyncMock(return_value="paid"))
+    bank = SimpleNamespace(charge=AsyncMock(side_effect=[KeyError, "paid"]), Declined=KeyError)
     warehouse = SimpleNamespace(send=AsyncMock(side_effect=[ConnectionError, "parcel"]))
     monkeypatch.setitem(sys.modules, "services", SimpleNamespace(bank=bank, warehouse=warehouse))
     order = from_guide(monkeypatch, "orders").Order
     async with Sandbox(order) as sandbox:
+        await sandbox.entity(order, "7").place(900, "declined")
         await sandbox.entity(order, "7").place(500, "home")
         await sandbox.advance()
         await sandbox.advance(1)
-    (charge,), (first, second) = bank.charge.await_args_list, warehouse.send.await_args_list
+    (_, charge), (first, second) = bank.charge.await_args_list, warehouse.send.await_args_list
     assert first == second
     assert charge.kwargs != first.kwargs
 

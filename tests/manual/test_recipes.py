@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
+import random
 import shutil
-import sys
+from contextlib import aclosing, closing
 from datetime import date, timedelta
 from decimal import Decimal
-from types import SimpleNamespace
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -20,6 +21,7 @@ from tests.manual.terminal import follow
 from tests.parti.entities.table_helpers import PAST, Account, command
 from tests.parti.entities.tapped import select
 from tests.support.postgres import running_postgres
+from tests.support.seeds import chosen_seeds
 
 RECIPES = DOCS / "build/entities/recipes.md"
 READER = ROOT / "examples/accounts/accounts_csv.py"
@@ -116,18 +118,44 @@ async def test_a_session_expires_after_thirty_days_without_a_visit(monkeypatch):
 
 
 @pytest.mark.slow
-async def test_an_event_is_published_again_under_the_same_id(monkeypatch):
-    broker = SimpleNamespace(publish=AsyncMock(side_effect=[ConnectionError, None]))
-    monkeypatch.setitem(sys.modules, "services", SimpleNamespace(broker=broker))
-    invoice = recipe(monkeypatch, "events").Invoice
-    async with Sandbox(invoice) as sandbox:
-        await sandbox.entity(invoice, "7").pay(500)
-        await sandbox.advance()
-        await sandbox.restart()
-        await sandbox.advance(1)
-    first, second = broker.publish.await_args_list
-    assert first == second
-    assert first.args == ({"invoice": "7", "number": 1, "cents": 500},)
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", chosen_seeds(1, new=10))
+async def test_the_outbox_delivers_each_event_once_and_in_order(monkeypatch, seed):
+    """The API fails at random, also after it has applied an event, and the worker dies with it."""
+    rng, applied, outcomes = random.Random(seed), {}, set()
+    faults = ["200", "200", "429\r\nRetry-After: 7", "429", "503", "lost", "killed"]
+
+    async def serve(reader, writer):
+        with closing(writer):
+            head = (await reader.readuntil(b"\r\n\r\n")).decode()
+            headers = dict(line.split(": ") for line in head.lower().splitlines()[1:-1])
+            event = json.loads(await reader.readexactly(int(headers["content-length"])))
+            fault = "422" if event["email"] == "bad" else rng.choice(faults)
+            outcomes.add(fault)
+            if fault in ("200", "lost", "killed"):
+                applied.setdefault(headers["idempotency-key"], event)
+            if fault == "killed":
+                faults.remove(fault)
+                sandbox.sidecar.drop_worker()
+            elif fault != "lost":
+                writer.write(f"HTTP/1.1 {fault}\r\nConnection: close\r\n\r\n".encode())
+
+    async with await asyncio.start_server(serve, "127.0.0.1") as server:
+        monkeypatch.setenv("API_URL", f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
+        monkeypatch.setenv("no_proxy", "*")
+        outbox, emails = recipe(monkeypatch, "outbox"), [f"{n}@example.com" for n in range(12)]
+        async with aclosing(outbox.api), Sandbox(outbox.Contact, outbox.Outbox) as sandbox:
+            for email in (*emails[:3], "bad", *emails[3:]):
+                for key in "ab":
+                    await sandbox.entity(outbox.Contact, key).change(email)
+                await sandbox.move(rng.choice("ab"))
+            await sandbox.run_for(86_400)
+            for key in "ab":
+                assert [x["email"] for x in applied.values() if x["contact"] == key] == emails, seed
+                rejected = await sandbox.entity(outbox.Outbox, key).last_rejected()
+                assert rejected == [{"contact": key, "email": "bad"}]
+    assert len(outcomes) > 4
+    assert len(blocks(RECIPES, "python")[-1].splitlines()) <= 40
 
 
 @pytest.mark.process

@@ -10,7 +10,6 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-import parti
 from parti.entities.testing import Sandbox
 from parti_cli.dev.cluster import DevCluster
 from tests.kube.scenarios.console import commands, difference
@@ -175,23 +174,6 @@ async def test_an_issue_waits_for_every_reader_even_after_its_deadline(monkeypat
         assert await issue.unread(readers) == len(readers)
 
 
-@pytest.mark.slow
-async def test_the_newer_price_stays_if_the_tell_of_the_older_one_fails(monkeypatch):
-    prices = recipe(monkeypatch, "prices", "update")
-
-    class Catalog(prices.Catalog, name="Catalog"):
-        async def price(self, product: str) -> int:
-            return self.prices[product]
-
-    async with Sandbox(prices.Product, Catalog) as sandbox:
-        await sandbox.entity(prices.Product, "lamp").set_price(10)
-        await sandbox.advance()
-        prices.stalled.clear()
-        await sandbox.entity(prices.Product, "lamp").set_price(20)
-        await sandbox.run_for(HOUR_S)
-        assert await sandbox.entity(Catalog, "main").price("lamp") == 20
-
-
 @pytest.mark.process
 @pytest.mark.external
 async def test_the_query_and_the_commands_find_a_stuck_order(monkeypatch, tmp_path):
@@ -216,61 +198,3 @@ async def test_the_query_and_the_commands_find_a_stuck_order(monkeypatch, tmp_pa
             ]
     found = json.loads(at_article)
     assert (found["method"], found["args"], at_order) == ("confirm", ["stuck"], "")
-
-
-class Purse(parti.Entity):
-    """The two forms that the guide warns of."""
-
-    cents: int = 100
-
-    async def add(self, cents: int) -> int:
-        if self.key in unreachable:
-            raise ConnectionError
-        self.cents += cents
-        return self.cents
-
-    @parti.shared
-    async def check_and_move(self, to: str) -> bool:
-        if self.cents < 100:
-            return False
-        await self.entity(Purse, self.key).add(-100)
-        debited.put_nowait(None)
-        await asyncio.Future()
-        await self.entity(Purse, to).add(100)
-        return True
-
-    @parti.shared
-    async def move_or_refund(self, to: str) -> None:
-        await self.entity(Purse, self.key).add(-100)
-        try:
-            await self.entity(Purse, to).add(100)
-        except parti.HandlerFailed:
-            await self.entity(Purse, self.key).add(100)
-            raise
-
-
-unreachable: set[str] = set()
-debited: asyncio.Queue[None] = asyncio.Queue()
-
-
-async def total(sandbox):
-    return sum([await sandbox.entity(Purse, key).add(0) for key in "ab"])
-
-
-async def test_a_move_makes_a_shared_method_with_a_check_lose_money():
-    async with Sandbox(Purse) as sandbox:
-        moving = asyncio.ensure_future(sandbox.entity(Purse, "a").check_and_move("b"))
-        await debited.get()
-        await sandbox.move("a")
-        assert (await moving, await total(sandbox)) == (False, 100)
-
-
-async def test_a_retry_makes_a_shared_method_with_a_refund_create_money():
-    async with Sandbox(Purse) as sandbox:
-        unreachable.add("b")
-        with pytest.raises(parti.HandlerFailed):
-            await sandbox.entity(Purse, "a", call_id="transfer").move_or_refund("b")
-        unreachable.clear()
-        assert await total(sandbox) == 200
-        await sandbox.entity(Purse, "a", call_id="transfer").move_or_refund("b")
-        assert await total(sandbox) == 300
