@@ -450,7 +450,7 @@ LEASES: Final = (
         "a restarted member routes by the table on its disk",
         "parti_shard/origin/dispatch.py",
         "Dispatch._route",
-        "if table.phase[partition] != OWNED or link is None or not self._had_lease:",
+        "if table.phase[partition] != OWNED or link is None or not self.had_lease:",
         "if table.phase[partition] != OWNED or link is None:",
         (_ORIGIN + "a_process_sends_nothing_before_its_first_lease",),
     ),

@@ -157,13 +157,19 @@ class GatewayService:
         return Launch(settings, config.tls_dir, *logs)
 
     async def _supply(self, child: Child, advertised: str) -> None:
-        """Send the process the table and its changes, and locate members for it."""
+        """Send the process the table and its changes, and locate members for it.
+
+        Before the first lease, the table may name sessions that ended long ago. Their end would
+        close the links under the requests sent to them (G7), so these wait for the table instead.
+        """
         sidecar, self._partitions_sent, self._wanted = self._sidecar, 0, asyncio.Queue()
         while (member := sidecar.member) is None or not member.table.partitions:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
         cluster_id, incarnation = sidecar.membership.cluster_id, sidecar.membership.incarnation
         local = LocalPeer(cluster_id, sidecar.me, advertised, incarnation, sidecar.newest_level)
         child.send(control.Identity(cluster_id, incarnation, sidecar.me))
+        while not member.router.had_lease:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_S)
         self._send_rows(child, member, ())
         unsubscribe = sidecar.on_table_changed(
             lambda changed: self._send_rows(child, member, changed)
