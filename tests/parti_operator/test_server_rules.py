@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 
 from parti_operator.children import pod_spec_hash, pod_template, stateful_set
-from parti_operator.kube.api import POD
+from parti_operator.kube.api import POD, STATEFUL_SET
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.plan import planner
 from parti_operator.spec import InvalidSpecError
-from parti_operator.spec.server_rules import check_server, server_warnings
+from parti_operator.spec.server_rules import check_server, routes_of, server_warnings
 from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.injection.reviews import answer, pod, running
 from tests.parti_operator.rig import Rig
 
 API, MOVED = {"path": "/api", "header": "X-Tenant"}, {"path": "/api", "cookie": "tenant"}
+DOCS = {"path": "/docs/{key}"}
 WAITS = 'curl -s "$PARTI_URL/wait-for-drain?begin=true"; nginx -s quit'
 
 
@@ -70,6 +72,21 @@ def test_a_new_fault_is_refused_and_a_running_one_is_named(before, after, refusa
     else:
         check_server(cluster, live)
         assert [warning in each for each in server_warnings(cluster)] == [True] * bool(warning)
+
+
+@pytest.mark.parametrize(
+    ("in_pod", "live", "wanted", "is_refused"),
+    [
+        ([API, DOCS], [DOCS], [MOVED, DOCS], True),
+        ([API, DOCS], [DOCS], [API, DOCS], False),
+        ([DOCS], [DOCS], [MOVED, DOCS], False),
+        ([API], [MOVED], [MOVED, DOCS], False),  # a change that was allowed, or that 0.14 began
+    ],
+)
+def test_the_routes_of_an_old_pod_count_too(in_pod, live, wanted, is_refused):
+    old, now, new = (cluster_spec(**gateway(*x, noStaleState=True)) for x in (in_pod, live, wanted))
+    with pytest.raises(InvalidSpecError, match="allowKeyChange") if is_refused else nullcontext():
+        check_server(new, stateful_set(now, 3), [routes_of(pod_template(old)["spec"])])
 
 
 @pytest.mark.parametrize(
@@ -128,6 +145,27 @@ def test_a_refused_key_change_keeps_the_pods_until_it_is_allowed():
         assert (uids(rig), "allowKeyChange" in str(rig.status()["conditions"])) == (before, True)
         rig.change(**gateway(MOVED, noStaleState=True, allowKeyChange=True))
         await rig.until(lambda: rig.is_settled(3) and not before & uids(rig), "rolled")
+
+    rig.play(main)
+
+
+@pytest.mark.slow
+def test_a_removed_route_gets_no_other_key_while_a_pod_has_it():
+    rig = Rig()
+
+    def live_routes():
+        return routes_of(next(iter(rig.kube.all(STATEFUL_SET)))["spec"]["template"]["spec"])
+
+    async def main():
+        await rig.operator()
+        rig.create(**gateway(API, DOCS, noStaleState=True))
+        await rig.until(lambda: rig.is_settled(3), "ready")
+        rig.change(**gateway(DOCS, noStaleState=True))
+        await rig.until(lambda: "/api" not in live_routes(), "rolling")
+        rig.change(**gateway(MOVED, DOCS, noStaleState=True))
+        await asyncio.sleep(60)
+        assert "allowKeyChange" in str(rig.status()["conditions"])
+        assert "/api" not in live_routes()
 
     rig.play(main)
 

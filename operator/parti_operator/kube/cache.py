@@ -33,7 +33,7 @@ from parti_operator.kube.api import (
     Object,
 )
 from parti_operator.kube.nodes import part_of_node
-from parti_operator.names import CLUSTER_LABEL, TLS_VOLUME
+from parti_operator.names import CLUSTER_LABEL, GATEWAY_ROUTES_VARIABLE, TLS_VOLUME
 
 _OF_POD_STATUS = (
     *("phase", "podIP", "startTime", "conditions", "reason", "message"),
@@ -264,7 +264,7 @@ def _part_of_pod(pod: Object, metadata: dict[str, Any]) -> Object:
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
     tls = [volume for volume in spec.get("volumes") or () if volume["name"] == TLS_VOLUME]
     sidecars = [
-        {"name": each["name"], "restartPolicy": each["restartPolicy"]}
+        {"name": each["name"], "restartPolicy": each["restartPolicy"], **_routes_in(each)}
         for each in spec.get("initContainers") or ()
         if "restartPolicy" in each
     ]
@@ -274,3 +274,8 @@ def _part_of_pod(pod: Object, metadata: dict[str, Any]) -> Object:
         "spec": {"nodeName": spec.get("nodeName", ""), **{k: v for k, v in lists.items() if v}},
         "status": {key: status[key] for key in _OF_POD_STATUS if key in status},
     }
+
+
+def _routes_in(container: Object) -> Object:
+    rows = [row for row in container.get("env") or () if row["name"] == GATEWAY_ROUTES_VARIABLE]
+    return {"env": rows} if rows else {}

@@ -38,6 +38,7 @@ from parti_operator.observed import (
     TlsMode,
 )
 from parti_operator.spec import ChildNames
+from parti_operator.spec.server_rules import routes_of
 
 _OUT_OF_SERVICE: Final = "node.kubernetes.io/out-of-service"
 _REVISION_LABEL: Final = "controller-revision-hash"
@@ -199,6 +200,7 @@ def pod_seen(object_: Mapping[str, Any]) -> PodSeen:
         ends_by=metadata.get("deletionTimestamp") or "",
         is_gated=is_overruled and ready.get("reason") == _GATED,
         initializing=_initializing(object_.get("spec") or {}, status),
+        gateway_routes=routes_of(object_.get("spec") or {}),
     )
 
 

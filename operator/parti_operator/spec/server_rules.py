@@ -6,7 +6,7 @@ upgrade of the operator, the cluster is managed as before, and its status has a 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from parti_common.formats.gateway_routes import Route, routes_from_json
@@ -31,16 +31,21 @@ class _Fault(NamedTuple):
     is_new: bool  # the running pods do not have it
 
 
-def check_server(cluster: ClusterSpec, stateful_set: Mapping[str, Any] | None) -> None:
-    """Raise InvalidSpecError if the spec has a fault that the live StatefulSet does not have."""
+def check_server(
+    cluster: ClusterSpec, stateful_set: Mapping[str, Any] | None, running: Iterable[str] = ()
+) -> None:
+    """Raise InvalidSpecError if the spec has a fault that the live StatefulSet does not have.
+
+    `running` has `routes_of` each pod. During a roll, they differ from the StatefulSet's.
+    """
     pod = {} if stateful_set is None else stateful_set["spec"]["template"]["spec"]
-    if problems := [each.problem for each in _faults(cluster, pod) if each.is_new]:
+    if problems := [each.problem for each in _faults(cluster, pod, running) if each.is_new]:
         raise InvalidSpecError(problems)
 
 
 def server_warnings(cluster: ClusterSpec) -> list[str]:
     """Return the faults of a spec that `check_server` has let pass, and an override that is on."""
-    found = [str(each.problem) for each in _faults(cluster, {})]
+    found = [str(each.problem) for each in _faults(cluster, {}, ())]
     if cluster.gateway is not None and cluster.gateway.allows_key_change:
         found.append(
             "spec.gateway.allowKeyChange lets an update send one key to two servers: remove it "
@@ -49,7 +54,13 @@ def server_warnings(cluster: ClusterSpec) -> list[str]:
     return found
 
 
-def _faults(cluster: ClusterSpec, pod: Pod) -> Iterator[_Fault]:
+def routes_of(pod: Pod) -> str:
+    """Return the gateway's routes in the spec of a pod, as its variable has them, or ""."""
+    variables = _variables(_container(pod, names.SIDECAR_CONTAINER))
+    return variables.get(names.GATEWAY_ROUTES_VARIABLE, "")
+
+
+def _faults(cluster: ClusterSpec, pod: Pod, running: Iterable[str]) -> Iterator[_Fault]:
     if cluster.server is not None:
         name = cluster.server.container
         if skips_handover(_container(cluster.template["spec"], name)):
@@ -59,12 +70,21 @@ def _faults(cluster: ClusterSpec, pod: Pod) -> Iterator[_Fault]:
     if (gateway := cluster.gateway) is None:
         return
     variables = _variables(_container(pod, names.SIDECAR_CONTAINER))
-    routes = _routes(variables)
+    routes = _routes(routes_of(pod))
     if not gateway.forgets:
         yield _Fault(_STALE, not routes or not HOOK_VARIABLES.isdisjoint(variables))
-    if not gateway.allows_key_change and (change := key_change(routes, gateway.routes)):
+    if not gateway.allows_key_change and (change := _new_change(routes, gateway.routes, running)):
         remedy = "use a new path, or set allowKeyChange to true if no client uses this one now"
         yield _Fault(Problem("spec.gateway.routes", f"{change}: {remedy}"), is_new=True)
+
+
+def _new_change(live: Sequence[Route], wanted: Sequence[Route], running: Iterable[str]) -> str:
+    """Describe a change of a key since the StatefulSet's routes, or since those of an older pod.
+
+    A roll that already changes a key must be able to end, so the pods that it replaces are skipped.
+    """
+    older = (each for each in map(_routes, sorted({*running})) if not key_change(each, live))
+    return next(filter(None, (key_change(each, wanted) for each in (live, *older))), "")
 
 
 def _own_hook(container: str) -> Problem:
@@ -84,9 +104,9 @@ def _variables(container: Mapping[str, Any]) -> dict[str, str]:
     return {row["name"]: row.get("value", "") for row in container.get("env") or ()}
 
 
-def _routes(variables: Mapping[str, str]) -> tuple[Route, ...]:
-    """Return the routes in the sidecar's variables. With damaged ones, no sidecar starts."""
+def _routes(variable: str) -> tuple[Route, ...]:
+    """Return the routes in the sidecar's variable. With damaged ones, no sidecar starts."""
     try:
-        return routes_from_json(variables.get(names.GATEWAY_ROUTES_VARIABLE, "").replace("$$", "$"))
+        return routes_from_json(variable.replace("$$", "$"))
     except ValueError:
         return ()
