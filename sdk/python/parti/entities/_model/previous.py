@@ -99,7 +99,7 @@ class Step:
         for method in new.methods.values():
             method.read_older = functools.partial(self._arguments, method)
             method.since, result = self._since(method.name), self.results.of(method.name)
-            method.set_marks(self._plans_need(method), result.since, result.unconverted_since)
+            method.set_marks(self._plans_need(method), result.unconverted_since)
             if method.since < new.version and self.conversion.affects(f"{method.name}()"):
                 text = f"needs a `parti.converts` function for its version {old.version}"
                 why = "its arguments have changed behind an annotation that parti 0.8 did not read"
