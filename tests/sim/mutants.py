@@ -389,7 +389,7 @@ MUTANTS: Final[dict[str, Mutant]] = {
         ((Dispatch, "settle_unknown", _sent_again),), ("reset streams", "kill"), seen_by=58
     ),
     "a hold ends after any refusal": Mutant(
-        ((Dispatch, "hold", _trusts_every_refusal),), LAPSES, seen_by=7
+        ((Dispatch, "hold", _trusts_every_refusal),), LAPSES, seen_by=15
     ),
     "a hold ends whatever the worker does": Mutant(
         ((Router, "attach_worker", _trusts_every_worker),), LAPSES, seen_by=12
