@@ -57,7 +57,9 @@ for (const [how, atMs] of Object.entries({ error: 3000, expected: 3000, pause: 1
 
 test("a reminder never runs early, and its RetryAfter passes through interceptors", async () => {
   const seen: unknown[] = [];
-  const sandbox = start(intercepted([Inbox], (_, next) => next().catch((e) => seen.push(e))));
+  const sandbox = start(
+    intercepted([Inbox], (_, next) => next().catch((e: unknown) => seen.push(e))),
+  );
   await sandbox.entity(Inbox, "x").later("pause");
   await sandbox.advance(HOUR);
   assert.deepEqual(await sandbox.entity(Inbox, "x").got(), ["later 2 5001"]);
