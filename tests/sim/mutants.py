@@ -386,13 +386,13 @@ MUTANTS: Final[dict[str, Mutant]] = {
         seen_by=60,
     ),
     "everything is sent again": Mutant(
-        ((Dispatch, "settle_unknown", _sent_again),), ("reset streams", "kill"), seen_by=58
+        ((Dispatch, "settle_unknown", _sent_again),), ("reset streams", "kill"), seen_by=11
     ),
     "a hold ends after any refusal": Mutant(
         ((Dispatch, "hold", _trusts_every_refusal),), LAPSES, seen_by=15
     ),
     "a hold ends whatever the worker does": Mutant(
-        ((Router, "attach_worker", _trusts_every_worker),), LAPSES, seen_by=12
+        ((Router, "attach_worker", _trusts_every_worker),), LAPSES, seen_by=15
     ),
     "a silent worker waits only for the grace": Mutant(
         ((Router, "detach_worker", _as_if_exited),), FAILOVERS, seen_by=0
@@ -412,7 +412,9 @@ MUTANTS: Final[dict[str, Mutant]] = {
         ("freeze in replacement",),
     ),
     "a restarted sidecar does not wait": Mutant(
-        ((OwnSession, "running", lambda _: lambda *_: -FOR_EVER_MS),), ("freeze in restart",)
+        ((OwnSession, "running", lambda _: lambda *_: -FOR_EVER_MS),),
+        ("freeze in restart",),
+        seen_by=2,
     ),
     "a leader counts its own pause": Mutant(
         ((LeaseKeeper, "discount_pause", lambda _: lambda _keeper, _now_ms: 0),),
