@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import json
 import logging
 import sys
@@ -60,7 +61,7 @@ FUNCTIONS = {
     "library": pool.keep,
     "static": Base._static,
 }
-CODE = [*FUNCTIONS, "method", "held"]
+CODE = [*FUNCTIONS, "method", "held", "shared"]
 
 
 class Starter(Base):
@@ -70,7 +71,11 @@ class Starter(Base):
         how, code, _ = self.key.split()
         with span("start"):
             ENDS[self.key] = end = asyncio.Event()
-            TASKS[self.key] = STARTS[how]({**FUNCTIONS, "held": own}.get(code, self._method)(end))
+            work = {**FUNCTIONS, "held": own, "shared": own}.get(code, self._method)(end)
+            if code == "shared":
+                TASKS[self.key] = asyncio.create_task(work, context=contextvars.Context())
+            else:
+                TASKS[self.key] = STARTS[how](work)
         if code == "held":
             self._task = TASKS[self.key]
 

@@ -1,4 +1,4 @@
-"""An entity's tasks end and are logged as without a tracer, but an installed one lets them run."""
+"""An entity's tasks end and are logged as without a tracer, wherever that is installed."""
 
 from __future__ import annotations
 
@@ -25,10 +25,6 @@ def outcomes(launcher, name, environment):
     return json.loads(subprocess.check_output(command, env=environment, timeout=100))
 
 
-def differing(found, expected):
-    return {key for key in expected if found[key] != expected[key]}
-
-
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("name", ["opentelemetry", "ddtrace"])
 def test_tasks_behave_as_without_the_tracer(request, tmp_path, name):
@@ -41,6 +37,7 @@ def test_tasks_behave_as_without_the_tracer(request, tmp_path, name):
     expected = outcomes([], "none", plain)
     assert expected["create_task own move"] == ["CancelledError"]
     assert expected["create_task library move"] == ["ValueError"]
+    assert expected["create_task shared move"] == ["ValueError"]
     assert "the task own of Starter" in expected["create_task own fail"][1]
     with running_mock_collector() as collector:
         outside = getattr(tracers, name)(collector.url)
@@ -50,11 +47,5 @@ def test_tasks_behave_as_without_the_tracer(request, tmp_path, name):
             for tracer in (outside, replace(outside, packages=packages))
         )
         assert "start" in {span.name for span in collector.spans}
-    # OpenTelemetry's decorator belongs to its API, which is always an installed package here.
-    assert differing(injected, expected) <= {"loop decorated move"}
-    # Such a task may serve other entities, as a batcher does, or finish work that a turn has left.
-    for code in ("own", "decorated", "static", "method"):
-        assert installed[f"create_task {code} move"][0] == "ValueError"
-    assert all(key.endswith("move") for key in differing(installed, expected))
-    assert installed["create_task library move"] == ["ValueError"]
-    assert installed["create_task held move"] == ["CancelledError"]
+    assert injected == expected
+    assert installed == expected
