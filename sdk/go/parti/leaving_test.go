@@ -45,9 +45,6 @@ func TestEntitiesGoOnWhenTheirCallerLeaves(t *testing.T) {
 			defer rows.Done()
 			t.Run(name, func(t *testing.T) {
 				background, via, key := fresh(t)
-				if sandbox, ok := via.(*parti.Sandbox); ok {
-					sandbox.DetachCalls()
-				}
 				of(add.Call(background, via, key, 0)).is(t, 0)
 				ctx, cancel := context.WithCancel(background)
 				defer cancel()
@@ -70,25 +67,21 @@ func TestEntitiesGoOnWhenTheirCallerLeaves(t *testing.T) {
 	rows.Wait()
 }
 
-func TestASandboxRollsBackATurnWhoseCallerLeavesByDefault(t *testing.T) {
+func TestASandboxSavesATurnWhoseCallerLeaves(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
+	left := make(chan struct{})
 	kind := parti.NewKind[struct{ Count int }]("Waiter")
 	count := parti.NewTurn(kind, "count", func(turn *parti.Turn[struct{ Count int }], waits bool) (int, error) {
 		if turn.State.Count++; waits {
 			leave()
-			<-turn.Context().Done()
+			<-left
 		}
-		return turn.State.Count, nil
+		return turn.State.Count, turn.Context().Err()
 	})
 	sandbox := parti.NewSandbox(kind)
 	equal(t, errors.Is(of(count.Call(ctx, sandbox, "a", true)).err, context.Canceled), true)
-	of(count.Call(t.Context(), sandbox, "a", false)).is(t, 1)
-}
-
-func TestASandboxCanBeReadAfterTheContextOfTheTestHasEnded(t *testing.T) {
-	sandbox := parti.NewSandbox(gauge)
-	of(add.Call(t.Context(), sandbox, "a", 1)).is(t, 1)
-	t.Cleanup(func() { of(read.Call(t.Context(), sandbox, "a", none{})).ok(t) })
+	close(left)
+	of(count.Call(t.Context(), sandbox, "a", false)).is(t, 2)
 }
 
 func TestEntitiesDoNotReportTheirOwnFailureAsATimeout(t *testing.T) {
