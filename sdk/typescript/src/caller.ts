@@ -11,7 +11,7 @@ import {
   type Mode,
 } from "./entity.js";
 import { PartiError } from "./errors.js";
-import { handleOf, isLoggersHook } from "./handles.js";
+import { handleOf } from "./handles.js";
 import { type Headers, normalized, traceHeaders } from "./headers.js";
 import type { Line } from "./protocol.js";
 import { argumentsToJson, checkedKey } from "./values.js";
@@ -108,12 +108,7 @@ export abstract class Caller {
         const call = prepare({ kind: kind.name, method, key }, args, given, outer());
         return { ...call, keepsUndefined, generated, shared: mode === "shared" };
       };
-      if (mode !== "stream" && mode !== "watch") {
-        const result = this.#call(prepared, outer());
-        // If a logger has made this call, its failure must not end the process or fail a method.
-        if (!mode && isLoggersHook(method)) result.catch(() => undefined);
-        return result;
-      }
+      if (mode !== "stream" && mode !== "watch") return this.#call(prepared, outer());
       const open = (after?: string) => this.#stream(() => ({ ...prepared(), after }), mode);
       return Object.defineProperty(valuesOf(open()), AS_EVENTS, { value: open });
     };

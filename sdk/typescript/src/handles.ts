@@ -12,12 +12,7 @@ const LOGGERS_HOOKS = /^(toJSON|toString|valueOf|id)$/;
 
 /** @internal Returns whether libraries would call a method of this name on any object. */
 export function isHook(name: string): boolean {
-  return HOOKS.test(name) || isLoggersHook(name);
-}
-
-/** @internal Returns whether a logger would call a method of this name. */
-export function isLoggersHook(name: string): boolean {
-  return LOGGERS_HOOKS.test(name);
+  return HOOKS.test(name) || LOGGERS_HOOKS.test(name);
 }
 
 /** @internal Returns a handle whose methods call `invoke`. It has a hook only if `has` says so. */

@@ -23,8 +23,8 @@ for (const name of [...ORDINARY, "onModuleInit", "asymmetricMatch"]) {
       turns: { send: (c) => c.tell(Odd, "a")[name]?.() },
     });
     const sandbox = new Sandbox(Odd, Teller);
-    const elsewhere = remote<Methods>("Odd");
-    const listed = remote<Methods>("Odd", { [name]: "call" }, { hideHooks: true });
+    const elsewhere = remote<Methods>("Odd", {}, { hideHooks: false });
+    const listed = remote<Methods>("Odd", { [name]: "call" });
     const handles = [Odd, elsewhere, listed].map((kind) => sandbox.entity(kind, "a"));
     JSON.stringify(Odd);
     await sandbox.entity(Teller, "a").send();
@@ -42,21 +42,18 @@ for (const name of ["toJSON", "toString", "valueOf", "id"]) {
     for (const group of ["turns", "shared"]) {
       const Odd = entity("Odd", { state: {}, [group]: methods }) as Kind<Methods>;
       const sandbox = new Sandbox(Odd);
-      const listed = remote<Methods>("Odd", { [name]: "call" }, { hideHooks: true });
-      const ofOlderCopy = { name: "Odd", modes: new Map() };
-      for (const kind of [Odd, remote<Methods>("Odd"), listed, ofOlderCopy]) {
+      const listed = remote<Methods>("Odd", { [name]: "call" });
+      for (const kind of [Odd, listed, remote<Methods>("Odd", {}, { hideHooks: false })]) {
         void sandbox.entity<Methods>(kind, "a")[name]?.();
       }
       await nextIteration();
     }
-    assert.equal(runs, 8);
+    assert.equal(runs, 6);
   });
 
-  test(`a remote kind's missing ${name} fails only a caller that awaits it`, async () => {
-    const handle = new Sandbox(counting("add")).entity(remote<Methods>("Odd"), "a");
-    void handle[name]?.();
-    await nextIteration();
-    await assert.rejects(async () => handle[name]?.(), { reason: "NOT_FOUND" });
+  test(`a remote kind's handle has no method ${name} unless it is listed`, () => {
+    const handle = new Sandbox(counting(name)).entity(remote<Methods>("Odd"), "a");
+    assert.equal(handle[name], ({} as Methods)[name]);
   });
 }
 

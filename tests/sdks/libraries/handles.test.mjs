@@ -89,7 +89,7 @@ for (const [name, use] of Object.entries(USES)) {
   test(`${name} calls no entity`, async (t) => {
     const client = new Client("http://127.0.0.1:1");
     const perform = t.mock.method(client, "perform", async () => 7);
-    for (const kind of [Cart, remote("Cart", {}, { hideHooks: true })]) {
+    for (const kind of [Cart, remote("Cart")]) {
       const handle = client.entity(kind, "a");
       for (const value of [handle, { session: { handle } }]) await use(value);
       await setImmediate();
@@ -102,33 +102,6 @@ for (const [name, use] of Object.entries(USES)) {
     }
   });
 }
-
-test("logging a remote kind's handle fails neither the process nor a method", async (t) => {
-  const logAll = async (handle) => {
-    for (const name of ["JSON", "pino", "bunyan", "winston"]) {
-      for (const value of [handle, { handle }]) await USES[name](value);
-    }
-    await setImmediate();
-    return "logged";
-  };
-  const client = new Client("http://127.0.0.1:1");
-  const perform = t.mock.method(client, "perform", () => Promise.reject(new Error("not found")));
-  const handle = client.entity(remote("Cart"), "a");
-  await logAll(handle);
-  const sent = new Set(perform.mock.calls.map((each) => each.arguments[0].method));
-  assert.deepEqual([...sent].sort(), ["id", "toJSON"]);
-
-  const [turns, shared] = [{ turn: () => logAll(handle) }, { shared: () => logAll(handle) }];
-  const server = createServer(handler([entity("Diary", { state: {}, turns, shared })]));
-  await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
-  t.after(() => server.close().closeAllConnections());
-  for (const method of ["turn", "shared"]) {
-    const line = { n: 1, kind: "Diary", method, key: "a", args: [], state: null };
-    const body = JSON.stringify({ ...line, version: 1, now_ms: 0, timeout_ms: 60_000 });
-    const url = `http://127.0.0.1:${server.address().port}/parti/turns`;
-    assert.equal((await (await fetch(url, { ...AS_HOST, body })).json()).ok, "logged");
-  }
-});
 
 const INPUTS = {
   querystring: (use) => use(querystring.parse("name=apple")),
