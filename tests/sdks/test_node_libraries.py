@@ -61,7 +61,7 @@ def run(project, *command):
     return done.returncode, done.stdout
 
 
-@pytest.mark.parametrize(("matchers", "count"), [("expect", 27), ("@vitest/expect", 26)])
+@pytest.mark.parametrize(("matchers", "count"), [("expect", 26), ("@vitest/expect", 25)])
 def test_libraries_call_no_handle_and_their_inputs_are_accepted(project, matchers, count):
     command = ["node", "--test", "--test-reporter=tap", "handles.test.mjs"]
     assert f"# pass {count}\n" in output(command, project, MATCHERS=matchers)
@@ -93,14 +93,15 @@ REPORTERS = ["sentry-first", "sentry-last", "reporter"]
 
 
 @pytest.mark.parametrize("others", [*REPORTERS, "listener"])
-def test_beside_another_listener_the_process_survives_an_error_and_warns_once(project, others):
-    code, printed = run(project, "node", "crash.mjs", "timer", "outside", "twice", others)
+def test_on_request_the_process_survives_beside_another_listener_and_warns_once(project, others):
+    steps = ["timer", "outside", "twice", "no-exit", others]
+    code, printed = run(project, "node", "crash.mjs", *steps)
     assert (code, printed.count("allowExitOnUncaught")) == (0, 1)
     assert "Error: careless" in printed.partition("allowExitOnUncaught")[2]
     assert "still running" in printed
 
 
-@pytest.mark.parametrize("others", ["", "allow-exit", *(f"{one} allow-exit" for one in REPORTERS)])
+@pytest.mark.parametrize("others", ["", "no-exit", *REPORTERS])
 def test_an_error_after_a_contained_one_ends_the_process(project, others):
     code, printed = run(project, "node", "crash.mjs", "timer", "both", *others.split())
     before, _, after = printed.partition("answer: Error: careless\n")
@@ -108,47 +109,66 @@ def test_an_error_after_a_contained_one_ends_the_process(project, others):
     assert (code, "Error: careless" in after, "still running" in after) == (1, True, False)
 
 
-@pytest.mark.parametrize(("error", "others"), [("timer", "reporter"), ("rejection", "forwarder")])
+@pytest.mark.parametrize(
+    ("error", "others"),
+    [
+        *(("timer", one) for one in REPORTERS),
+        *(("rejection", one) for one in ("sentry-first", "sentry-last", "forwarder", "once")),
+        ("rejection", "removed"),
+        ("async", "sentry-first"),
+    ],
+)
 def test_an_error_of_a_method_is_contained_beside_other_listeners(project, error, others):
     code, printed = run(project, "node", "crash.mjs", error, "method", others)
     assert (code, "answer: Error: careless" in printed) == (0, True)
 
 
-def test_an_error_that_a_capture_callback_took_does_not_hide_the_next(project):
+def test_an_error_that_a_capture_callback_took_fails_its_method_and_hides_no_other(project):
     code, printed = run(project, "node", "crash.mjs", "timer", "both", "capture")
-    assert (code, "answer: saved" in printed, "Error: careless" in printed) == (1, True, True)
+    assert (code, "Error: careless" in printed.partition("answer: Error: careless")[2]) == (1, True)
 
 
 @pytest.mark.parametrize(
-    ("error", "others"), [("timer", "listener"), ("rejection", "sentry-first"), ("rejection", "")]
+    ("error", "others"),
+    [
+        *(("timer", one) for one in ("listener", "sentry-first", "reporter")),
+        *(("rejection", one) for one in ("", "sentry-first", "reporter", "once twice", "removed")),
+    ],
 )
 def test_an_error_outside_a_method_has_the_same_effect_without_parti(project, error, others):
     def effect(*more):
-        code, printed = run(project, "node", "crash.mjs", error, "outside", others, *more)
+        code, printed = run(project, "node", "crash.mjs", error, "outside", *others.split(), *more)
         return code, re.sub(r" +at .*\n", "", printed)
 
-    assert effect("allow-exit") == effect("no-parti")
+    assert effect() == effect("no-parti")
+
+
+def crash_in(runtime, project, *steps):
+    options = {"bun": ["--no-install"], "deno": ["--allow-all", "--cached-only"]}[runtime]
+    quiet = ["env", "DO_NOT_TRACK=1", "DENO_NO_UPDATE_CHECK=1", f"DENO_DIR={project}/deno"]
+    (project / "package.json").write_text("{}")
+    return run(project, *quiet, program(runtime), "run", *options, "crash.mjs", *steps)
+
+
+@pytest.mark.parametrize("runtime", ["bun", "deno"])
+@pytest.mark.parametrize(("others", "code"), [("", 1), ("removed", 1), ("once", 0)])
+def test_other_runtimes_exit_for_a_rejection_that_nothing_takes(project, runtime, others, code):
+    ended, printed = crash_in(runtime, project, "rejection", "outside", others)
+    assert (ended, "careless" in printed) == (code, bool(code))
 
 
 @pytest.mark.parametrize(
     ("runtime", "error", "outcome"),
     [
-        ("node", "rejection", "answer: saved"),  # Sentry has taken the rejection
         ("bun", "timer", "answer: Error: careless"),
-        ("bun", "rejection", None),
+        ("bun", "rejection", "answer: Error: careless"),
+        ("bun", "async", "answer: Error: careless"),
         ("deno", "timer", None),
         ("deno", "rejection", "answer: Error: careless"),
     ],
 )
 def test_the_readme_says_which_errors_of_a_method_are_contained(project, runtime, error, outcome):
-    if runtime == "node":
-        command = ["node", "crash.mjs", error, "method", "sentry-first"]
-    else:
-        options = {"bun": ["--no-install"], "deno": ["--allow-all", "--cached-only"]}[runtime]
-        quiet = ["env", "DO_NOT_TRACK=1", "DENO_NO_UPDATE_CHECK=1", f"DENO_DIR={project}/deno"]
-        (project / "package.json").write_text("{}")
-        command = [*quiet, program(runtime), "run", *options, "crash.mjs", error, "method"]
-    code, printed = run(project, *command)
+    code, printed = crash_in(runtime, project, error, "method")
     assert "careless" in printed
     assert (code, "still running" in printed) == ((0, True) if outcome else (1, False))
     assert not outcome or outcome in printed

@@ -6,6 +6,7 @@ const [error, place, ...others] = process.argv.slice(2);
 const raise = {
   timer: () => setTimeout(() => fail("careless")),
   rejection: () => void Promise.reject(new Error("careless")),
+  async: async () => (await new Promise((resolve) => setTimeout(resolve, 1)), fail("careless")),
 }[error];
 
 function fail(message) {
@@ -18,23 +19,30 @@ async function startSentry() {
 }
 
 // As Airbrake and Honeybadger do, it counts the listeners only after it has sent its report.
-function reportThenExit(error) {
+const reportThenExit = (event) => (error) => {
   console.error(error);
-  setTimeout(() => process.listenerCount("uncaughtException") === 1 && process.exit(1), 50);
-}
+  setTimeout(() => process.listenerCount(event) === 1 && process.exit(1), 50);
+};
+const ignore = () => console.log("ignored");
 
 const careless = () => (raise(), new Promise((resolve) => setTimeout(resolve, 200, "saved")));
 if (others.includes("sentry-first")) await startSentry();
 if (others.includes("listener")) process.on("uncaughtException", () => undefined);
-if (others.includes("reporter")) process.on("uncaughtException", reportThenExit);
+if (others.includes("reporter")) {
+  const event = error === "timer" ? "uncaughtException" : "unhandledRejection";
+  process.on(event, reportThenExit(event));
+}
+if (others.includes("once")) process.once("unhandledRejection", ignore);
+if (others.includes("removed")) process.on("unhandledRejection", ignore);
 if (others.includes("forwarder")) {
   process.on("unhandledRejection", (reason) => process.emit("uncaughtException", reason));
 }
 if (others.includes("capture")) process.setUncaughtExceptionCaptureCallback(() => undefined);
 const Cart = entity("Cart", { state: {}, turns: { careless } });
-const options = { port: 0, ...(others.includes("allow-exit") && { allowExitOnUncaught: true }) };
+const options = { port: 0, ...(others.includes("no-exit") && { allowExitOnUncaught: false }) };
 const server = others.includes("no-parti") || (await serve([Cart], options));
 if (others.includes("sentry-last")) await startSentry();
+if (others.includes("removed")) process.off("unhandledRejection", ignore);
 
 if (place !== "outside") {
   const line = { n: 1, kind: "Cart", method: "careless", key: "a", args: [], state: null };
