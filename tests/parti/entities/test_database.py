@@ -121,6 +121,30 @@ async def test_the_database_of_another_cluster_is_not_recorded(store):
         assert await client.kv.get(KEY) is None
 
 
+@pytest.mark.slow
+async def test_a_full_key_value_store_stops_workers_only_until_the_id_is_recorded(store, caplog):
+    async def fill():
+        with pytest.raises(parti.NotExecuted, match="full"):
+            await asyncio.gather(*(client.kv.put(f"filler/{n}", "") for n in range(20)))
+
+    async with (
+        FakeSidecar(partitions=1, store_bytes_max=1024) as sidecar,
+        parti.Client(sidecar.address) as client,
+    ):
+        await fill()
+        async with parti.EntityWorker(Log, store=store, address=sidecar.address) as worker:
+            await until(lambda: worker.counts.callback_failures or worker.partitions)
+            assert not worker.partitions
+            assert "kv_bytes_max" in caplog.text
+        for n in range(20):
+            await client.kv.delete(f"filler/{n}")
+        async with parti.EntityWorker(Log, store=store, address=sidecar.address):
+            assert await client.entity(Log, "a").add() == 1
+        await fill()
+        async with parti.EntityWorker(Log, store=store, address=sidecar.address):
+            assert await client.entity(Log, "a").add() == 2
+
+
 async def test_a_store_without_an_identity_still_works(store):
     store.identity = None
     async with Sandbox(Log, store=store) as box:

@@ -40,8 +40,8 @@ class DatabaseCheck:
         if not own:
             return ""
         async with Client(self._address()) as client:
-            if record:
-                await self._record(client, own)
+            if record and (refusal := await _record(client, own)):
+                return refusal
             entry = await client.kv.get(KEY)
             if entry is not None and entry.value == _NO_IDENTITY and own.startswith(LATE_IDENTITY):
                 # Replace it at once, because older workers now read the new id as well.
@@ -56,11 +56,16 @@ class DatabaseCheck:
             f"that database, stop its workers and run: parti kv delete {KEY}"
         )
 
-    async def _record(self, client: Client, own: str) -> None:
-        try:
-            await client.kv.cas(KEY, own, expect=0)
-        except PartiError as error:
-            if error.reason is not Reason.STORE_FULL:
-                raise
-            # Only warn: entities must keep working when the cluster's key-value store is full.
-            self._common.warn("identity", f"cannot record the database's id in {KEY}: {error}")
+
+async def _record(client: Client, own: str) -> str:
+    """Record a database's id unless the cluster has one; return why that is impossible, or ""."""
+    try:
+        await client.kv.cas(KEY, own, expect=0)
+    except PartiError as error:
+        if error.reason is not Reason.STORE_FULL:
+            raise
+        return (
+            f"the key-value store has no room for the database's id in {KEY}, which keeps workers "
+            "from using different databases: delete keys, or raise kv_bytes_max"
+        )
+    return ""
