@@ -109,6 +109,39 @@ async def test_later_calls_and_reads_wait_behind_a_lookup(box, store):
     await read
 
 
+async def test_a_call_keeps_its_place_when_its_lookup_fails(box, store):
+    account, gate = box.entity(Account, "a"), store.hold_answer("kept", lose=True)
+    await account.read()
+    calls = asyncio.gather(pay(box, "1", 1), account.read(), account.pay(10))
+    await gate.reached.wait()
+    await until(lambda: box.worker._calls.holdings.of(0).cells["Account", "a"].users == 3)
+    gate.open.set()
+    assert await calls == [1, 1, 11]
+
+
+@pytest.mark.slow
+async def test_a_call_whose_lookup_keeps_failing_does_not_run(box, store):
+    await box.entity(Account, "a").read()
+    store.away = True
+    with pytest.raises(parti.NotExecuted, match="the database is away"):
+        await box.entity(Account, "a", call_id="1", timeout=1.1).pay(1)
+    store.away = False
+    assert await box.entity(Account, "a").read() == 0
+
+
+async def test_a_failing_lookup_does_not_hold_up_a_move(box, store):
+    async def fail(_real):
+        store.once["kept"] = fail
+        raise ConnectionError
+
+    store.once["kept"] = fail
+    call = asyncio.ensure_future(box.entity(Account, "a", call_id="1", timeout=600).pay(1))
+    await until(lambda: store.calls["kept"])
+    await box.move("a")
+    store.once.clear()
+    assert await call == 1
+
+
 @pytest.mark.parametrize("first_is", ["saved", "queued"])
 async def test_a_repeat_that_waits_longer_than_its_receipt_lasts_does_not_run(box, first_is):
     early, late = Gate(), Gate()
@@ -127,6 +160,23 @@ async def test_a_repeat_that_waits_longer_than_its_receipt_lasts_does_not_run(bo
     late.open.set()
     assert (await repeat, await account.read()) == (1, 1)
     await asyncio.gather(*calls)
+
+
+async def test_a_repair_that_waits_longer_than_its_receipt_lasts_does_not_run_twice(box):
+    early, late = Gate(), Gate()
+    GATE[:], account, calls = [late, early], box.entity(Account, "a"), []
+    await account.pay(1)
+    cell = box.worker._calls.holdings.of(0).cells["Account", "a"]
+    for _ in range(2):
+        for call in (account.hold(), run(box, "delete", "Account", "a", "--id", "1")):
+            calls.append(asyncio.ensure_future(call))
+            await until(lambda: cell.turns == len(calls) and cell.gate is None)
+    early.open.set()
+    await calls[1]
+    await box.advance(HOUR_S)
+    late.open.set()
+    await asyncio.gather(*calls)
+    assert box.worker.entity_counts.repeats == 1
 
 
 @pytest.mark.slow_cases
