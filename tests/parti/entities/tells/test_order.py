@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from parti.entities import _limits as limits
+from parti.entities._model.wire import PLANS, pack
 from parti.entities.stores import Page
 from parti.entities.stores._lanes import PARKED_MS
 from parti.entities.stores.sqlite import MemoryStore
@@ -68,6 +70,27 @@ async def test_a_clock_that_goes_back_reorders_nothing(kind, between, monkeypatc
         now[0] += 20
         await box.advance()
         assert await box.entity(Post, "b").read() == numbered(3)
+
+
+@pytest.mark.parametrize("url", ["sqlite"], indirect=True)
+async def test_a_first_tell_that_only_its_saved_attempt_marks_wakes_the_next(
+    box, store, url, monkeypatch
+):
+    FAULTS.update(reminder=OSError(), first=OSError())
+    await box.entity(Post, "b").plan("reminder")
+    await box.entity(Post, "a").send("b", "first", "second")
+    await box.advance()
+    await box.worker.stop()
+    FAULTS.clear()
+    # As if they had never run, and the sender's clock had gone back between the tells.
+    for row, at_ms in zip(await stored(store), (10, 30, 20), strict=True):
+        call = pack(replace(PLANS.unpack(row.call), failures=0, attempts=0, leads=False))
+        change = f"at_ms = {at_ms}, call = x'{call.hex()}'"
+        await execute(url, f"UPDATE parti_due SET {change} WHERE name = '{row.name}'")
+    monkeypatch.setattr(limits, "BLOCKED_LANES_EVERY_MS", 1 << 62)  # the search would wake it
+    await box.restart()
+    await box.advance()
+    assert await box.entity(Post, "b").read() == ["reminder", "first", "second"]
 
 
 async def test_a_store_without_serial_numbers_keeps_the_order_with_a_high_epoch():
