@@ -12,7 +12,7 @@ from parti.entities.stores import Fence, Saved, Write, store_at
 from parti.entities.testing import Sandbox
 from tests.parti.entities.databases import on_both, with_servers
 from tests.parti.entities.kinds import Log
-from tests.parti.entities.tapped import select
+from tests.parti.entities.tapped import execute, select
 from tests.parti_host.inspection_helpers import rows, run
 from tests.support.postgres import running_postgres, url_of
 
@@ -39,6 +39,21 @@ async def test_a_store_leaves_an_emptied_database_alone_until_its_dump_is_restor
         assert await select(url, OBJECTS) == before
         postgres.run("pg_restore", f"--section={section}", "-d", url, "restored.dump")
     assert await store.load([*states]) == states
+    await store.close()
+
+
+@with_servers
+@pytest.mark.parametrize("table", ["parti_call", "parti_serial"])
+async def test_a_restore_that_has_not_finished_a_newer_table_is_incomplete(postgres, table):
+    store = store_at(url := postgres.fresh_url())
+    await store.identity("c")
+    await store.take("c", [Fence(1, 0, 1, 0)])
+    await store.close()
+    await execute(url, f"ALTER TABLE {table} DROP CONSTRAINT {table}_pkey")
+    with pytest.raises(ConnectionError, match="empty or partly restored"):
+        await store.load([("K", "a")])
+    await execute(url, f"DROP TABLE {table}; COMMENT ON PROCEDURE parti_run_commit IS NULL")
+    assert await store.load([("K", "a")]) == {}, "an earlier release's dump has no such table"
     await store.close()
 
 
