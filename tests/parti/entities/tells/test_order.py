@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 
 import pytest
 from msgspec.structs import replace
@@ -17,6 +18,7 @@ from parti.testing._fake import resume_at
 from tests.parti.entities.databases import on_both
 from tests.parti.entities.tapped import execute
 from tests.parti.entities.tells.post import FAULTS, Post, numbered, stored
+from tests.support.waiting import until
 
 
 class Plain(MemoryStore):
@@ -30,6 +32,20 @@ class Plain(MemoryStore):
 
 class Minimal(Plain):
     pending = None
+
+
+class Encrypting(MemoryStore):
+    """A store that changes the rows in the methods that every store has, and inherits `pending`."""
+
+    async def commit(self, writes):
+        def hidden(due):
+            return {name: row and row._replace(call=b"!" + row.call) for name, row in due.items()}
+
+        return await super().commit([dataclasses.replace(x, due=hidden(x.due)) for x in writes])
+
+    async def due(self, windows, now_ms):
+        pages = await super().due(windows, now_ms)
+        return [Page([x._replace(call=x.call[1:]) for x in rows], later) for rows, later in pages]
 
 
 @pytest.mark.slow_cases
@@ -53,7 +69,7 @@ async def test_only_the_senders_later_tells_wait_for_a_failing_one(box, store):
     assert ((await receiver.read())[3:], await stored(store)) == (numbered(301), [])
 
 
-@pytest.mark.parametrize("kind", [MemoryStore, Plain, Minimal])
+@pytest.mark.parametrize("kind", [MemoryStore, Plain, Minimal, Encrypting])
 @pytest.mark.parametrize("between", ["nothing", "a move", "forgetting"])
 async def test_a_clock_that_goes_back_reorders_nothing(kind, between, monkeypatch):
     now = [1_000.0]
@@ -166,6 +182,21 @@ async def test_a_tell_that_a_restore_has_undone_is_not_saved_again(box, store, w
     await box.entity(Post, "b").read()
     await box.advance(100)
     assert await box.entity(Post, "b").read() == numbered(len(kept))
+
+
+async def test_an_unreadable_tell_does_not_make_the_one_before_it_run_unsaved(box, store):
+    FAULTS["0"] = OSError()
+    await box.entity(Post, "a").send("b", "0", "1")
+    await box.advance()
+    FAULTS.clear()
+    _, second = await stored(store)
+    damage = "UPDATE parti_due SET call = ? WHERE name = ?"
+    store.real._database.execute(damage, (b"!", second.name))
+    settling = asyncio.ensure_future(box.advance(1))
+    await until(lambda: box.worker.entity_counts.call_failures)
+    store.real._database.execute(damage, (second.call, second.name))
+    await settling
+    assert await box.entity(Post, "b").read() == ["0", "1"]
 
 
 async def test_a_tell_that_erases_its_entity_wakes_none_behind_it(box, store):
