@@ -139,9 +139,8 @@ def test_clusters_that_new_rules_would_refuse_keep_their_pods(
 def test_a_cluster_whose_operator_may_not_use_secrets_keeps_its_pods(
     cluster, api, images, table, tmp_path_factory
 ):
-    fleet = released_fleet(
-        cluster, api, images, table, tmp_path_factory, "--set=rbac.secrets=false"
-    )
+    values = "--set=rbac.secrets=false,injection.enabled=false"  # injection needs Secrets
+    fleet = released_fleet(cluster, api, images, table, tmp_path_factory, values)
     with fleet as (installed, harness, _):
         clusters = Clusters(harness)
         clusters.apply("plain")
