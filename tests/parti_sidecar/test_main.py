@@ -274,6 +274,7 @@ def test_a_disk_that_hangs_at_the_very_end_holds_up_no_exit(
             disk.wait(20)
 
     monkeypatch.setattr(open_data_dir, "open_storage", lambda *_given: (Hanging(), None))
+    monkeypatch.setattr(main, "_gateway_refusal", lambda *_given: "")
     monkeypatch.setattr(main, "_run_process", lambda *_given: 7)
     monkeypatch.setattr(main, "CLOSE_S", 0.01)
     began_s = time.monotonic()
