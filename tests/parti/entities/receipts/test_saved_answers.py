@@ -161,17 +161,6 @@ async def test_a_repeat_of_an_unsaved_turn_waits_for_its_commit(box, store):
     assert await calls[0] == await calls[1]
 
 
-async def test_a_read_compares_its_arguments_without_a_query(box, store):
-    reader = box.entity(Till, "a", call_id="1")
-    await reader.read_other("b")
-    await sale(box.client, "saved after the receipt")
-    await box.move("a")
-    await reader.read_other("b")
-    with pytest.raises(parti.NotExecuted, match="other arguments"):
-        await reader.read_other("c")
-    assert not store.calls["read"]
-
-
 async def test_a_cancellation_reports_the_saved_answer(box):
     await sale(box.client, "done", "resume")
     for _ in range(2):

@@ -28,10 +28,6 @@ class Till(parti.Entity):
     async def read(self) -> list[tuple[str, str]]:
         return self.sales
 
-    @parti.shared
-    async def read_other(self, key: str) -> int:
-        return len(await self.entity(Till, key).read())
-
 
 METHODS = ("sell", "stream", "resume")
 

@@ -15,7 +15,7 @@ from typing import Final
 
 from parti.entities import _limits as limits
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
-from parti.entities._runtime.packed_table import KEY_BYTES, VALUE_BYTES, PackedTable
+from parti.entities._runtime.packed_table import KEY_BYTES, PackedTable
 from parti.entities._runtime.receipts import ROWS, SLOT_MS, First, Receipt, Receipts, arguments_id
 from parti.entities._runtime.saved_rows import SavedRows
 from parti.entities.stores import Fence, Write
@@ -24,7 +24,6 @@ from parti.entities.stores._receipt_rows import Page
 _ID_BYTES: Final = 8 + KEY_BYTES
 _KEY: Final = slice(8, _ID_BYTES)  # of an id; this hash covers the entity's key too
 _PLACE: Final = struct.Struct("<HHqB")  # a row's modulus less 1, partition, number and weight
-_DIGEST: Final = struct.Struct(f"{VALUE_BYTES}p")
 # A row's weight is its size in these units, so one query reads about as much as one commit writes.
 _WEIGHT_BYTES: Final = limits.COMMIT_BYTES_TARGET // limits.BATCH_ITEMS_MAX
 _WEIGHT_MAX: Final = 255
@@ -44,8 +43,6 @@ class IndexedReceipts(Receipts):
         self._take = fence.token.to_bytes(8)
         self._unsaved: dict[bytes, bytes] = {}
         self._places = PackedTable()
-        # The hashes of shared calls' arguments. They are here in full, so that no read waits.
-        self._digests = PackedTable()
         # The ids that are kept longer for a repeat whose read failed, with places and expiries.
         self._awaited: dict[bytes, tuple[bytes, int]] = {}
         self._index_bytes = 0
@@ -63,17 +60,6 @@ class IndexedReceipts(Receipts):
             return First(read=functools.partial(self._read, name, *found))
         self._absent = name
         return None
-
-    def arguments(self, name: bytes) -> bytes:
-        found = self._digests.get(name[_KEY]) if name else None
-        return bytes(_DIGEST.unpack(found[0])[0]) if found else b""
-
-    def add(self, name: bytes, answer: bytes, until_ms: int) -> None:
-        if not answer:
-            super().add(name, answer, until_ms)
-        elif not self.arguments(name):
-            self._digests.add(name[_KEY], _DIGEST.pack(answer), until_ms // SLOT_MS)
-            self._count()
 
     def saving(self, receipts: Sequence[Receipt]) -> None:
         self._absent = b""
@@ -96,13 +82,12 @@ class IndexedReceipts(Receipts):
         super().forget(now_ms)
         slot = now_ms // SLOT_MS
         self._places.expire(slot)
-        self._digests.expire(slot)
         self._awaited = {name: one for name, one in self._awaited.items() if one[1] >= slot}
         self._count()
 
     def clear(self) -> None:
         super().clear()
-        self._places, self._digests = PackedTable(), PackedTable()
+        self._places = PackedTable()
         self._unsaved.clear()
         self._count()
 
@@ -120,14 +105,12 @@ class IndexedReceipts(Receipts):
         self._count()
 
     def _index(self, receipts: Iterable[Receipt], place: bytes, now_ms: int | None = None) -> None:
-        turn = b""
         for name, answer, until_ms in receipts:
             if now_ms is not None and until_ms <= now_ms:
                 continue
             if len(name) == _ID_BYTES:
-                turn = name
                 self._places.add(name[_KEY], place, until_ms // SLOT_MS)
-            elif name[:_ID_BYTES] != turn:  # a turn's arguments follow its answer in the row
+            elif not answer:  # the hash of a turn's arguments stays in the row
                 self.add(name, answer, until_ms)
 
     async def _read(self, name: bytes, place: bytes, expiry: int, deadline_ms: int) -> First | None:
@@ -146,7 +129,7 @@ class IndexedReceipts(Receipts):
         return First(answers[name], answers.get(arguments_id(name), b""))
 
     def _count(self) -> None:
-        size_bytes = (self._places.count + self._digests.count) * _RECORD_BYTES
+        size_bytes = self._places.count * _RECORD_BYTES
         self._common.counts.receipt_bytes += size_bytes - self._index_bytes
         self._index_bytes = size_bytes
 

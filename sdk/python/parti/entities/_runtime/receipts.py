@@ -68,11 +68,7 @@ class Receipts:
     def first(self, name: bytes) -> First | None:
         """Return the turn that has run under this id, if any. It may not be saved yet."""
         answer = self.answers.get(name)
-        return None if answer is None else First(answer, self.arguments(name))
-
-    def arguments(self, name: bytes) -> bytes:
-        """Return the hash of the arguments of a shared call with this id, or b""."""
-        return self.answers.get(arguments_id(name), b"")
+        return None if answer is None else First(answer, self.answers.get(arguments_id(name), b""))
 
     def add(self, name: bytes, answer: bytes, until_ms: int) -> None:
         """Keep a receipt in memory, whether or not it gets saved."""
