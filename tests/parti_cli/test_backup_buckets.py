@@ -151,7 +151,7 @@ def test_only_a_folder_counts_as_an_empty_directory(bucket, suffix, data, cause)
     [
         (backup_of("new", 2020, keys=500), True, "", False),
         (backup_of("lost", 2020, keys=500), True, "cluster lost", True),
-        (backup_of("new", 2020), False, "BlobArchived", False),
+        (backup_of("new", 2020), False, "BlobArchived", True),  # it may be another cluster's
         (backup_of("lost", 2020, keys=500), False, "BlobArchived", True),
     ],
     ids=["own", "foreign", "own of 0.4", "foreign of 0.4"],
