@@ -63,7 +63,7 @@ def main() -> None:
         addresses = []
         for programs in (released(RUNNABLE[given.release]), TODAY):
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-            addresses.append(stack.enter_context(python_cluster(folder, 1, programs, programs)))
+            addresses.append(stack.enter_context(python_cluster(folder, 1, programs)))
         asyncio.run(compare(addresses, given.rounds))
 
 

@@ -16,7 +16,7 @@ from parti_cli.dev.settings import sidecar_flags
 from tests.process.ports import claimed_base_port
 from tests.process.waiting.graphs import KEYS, PARTITIONS, Graph
 from tests.process.waiting.nodes import KINDS, gathered
-from tests.released.programs import TODAY
+from tests.released.programs import TODAY, Programs
 from tests.support.sdks import typescript_sdk
 
 TIMEOUT_S: Final = 120.0  # a graph takes seconds, unless its calls wait for each other
@@ -25,10 +25,10 @@ _PATIENT: Final = ("lease_ttl_ms=20s", "worker_silence_ms=60s")
 
 
 @contextmanager
-def python_cluster(folder: Path, members: int = 1) -> Iterator[str]:
+def python_cluster(folder: Path, members: int = 1, programs: Programs = TODAY) -> Iterator[str]:
     """Yield the address of a cluster with Python workers."""
-    command = TODAY.with_sdk("tests.process.waiting.nodes", f"sqlite:///{folder}/entities.db")
-    with _cluster(folder, members, worker=command) as address:
+    command = programs.with_sdk("tests.process.waiting.nodes", f"sqlite:///{folder}/entities.db")
+    with _cluster(folder, members, programs, worker=command) as address:
         yield address
 
 
@@ -39,13 +39,13 @@ def hosted_cluster(folder: Path) -> Iterator[str]:
     (folder / "node_modules/parti").symlink_to(typescript_sdk())
     (keys := folder / "keys.json").write_text(json.dumps(KEYS))
     command = ["node", shutil.copy(Path(__file__).with_name("nodes.mjs"), folder), str(keys)]
-    with _cluster(folder, 1, worker=command, entity_store="sqlite") as address:
+    with _cluster(folder, 1, TODAY, worker=command, entity_store="sqlite") as address:
         yield address
 
 
 @contextmanager
-def _cluster(folder: Path, members: int, **options) -> Iterator[str]:
-    cluster = DevCluster(folder / "cluster", sidecar_command=TODAY.sidecar)
+def _cluster(folder: Path, members: int, programs: Programs, **options) -> Iterator[str]:
+    cluster = DevCluster(folder / "cluster", sidecar_command=programs.sidecar)
     with claimed_base_port() as port, cluster:
         options |= {"base_port": port, "sidecar_arguments": sidecar_flags(_PATIENT)}
         cluster.up(members, partitions=PARTITIONS, timeout_s=TIMEOUT_S, **options)
