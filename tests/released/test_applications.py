@@ -75,8 +75,8 @@ def test_members_of_unions_stay_apart_when_their_fields_become_equal(url, archiv
 @pytest.mark.process
 @each_archive("orders")
 def test_members_and_unknown_fields_outlast_older_releases_turns_on_other_fields(url):
-    step(url, "old", "shift")
-    orders = "Order:plums:5:for plums Order:pears:1:for pears Order:figs:1:no"
+    step(url, "old", "count")  # as each of the two older releases has done
+    orders = "Order:apples:4:for apples Order:pears:1:for pears Order:plums:1:for plums"
     assert step(url, "new", "read") == [f"{booked(1)} {orders}", booked(1)]
 
 

@@ -6,7 +6,7 @@ python unions.py STORE_URL old|new STEP
 
 import asyncio
 import sys
-from dataclasses import astuple, dataclass, replace
+from dataclasses import astuple, dataclass
 
 import parti
 from parti.entities.testing import Sandbox
@@ -47,8 +47,6 @@ class Account(parti.Entity):
             self.orders += [Order(x, paid=f"for {x}") for x in ("apples", "pears", "plums")]
         elif name == "count":
             self.orders[0].count += 1
-        elif name == "shift":
-            self.orders = [replace(self.orders[2], count=5), self.orders[1], Order("figs")]
         return " ".join(map(shown, [*self.events, *self.orders]))
 
 
