@@ -72,8 +72,10 @@ async def test_callers_and_workers_of_both_releases_convert_each_value_once(prog
                 await drive("today", 2, KM)
                 count += 1
                 await ask("last", 1, f"van().drive({MILES})")
-                for call_id in (3, 4):  # receipts of today's version 1, and of the release's 2
-                    assert await ask("today", 2, f"van(call_id='{call_id}').drive({KM})") == KM
+                # Receipts of version 1 by the release and by today's, and of the release's 2.
+                repeats = [await ask("today", 2, f"van(call_id='{x}').drive({KM})") for x in "134"]
+                assert repeats[::2] == [KM, KM]
+                assert repeats[1] == KM if release == "last" else "other arguments" in repeats[1]
         async with worker("today", 2, days=2):
             while (noted := await ask("today", 2, "van().noted()")).count(",") < 2 * count - 1:  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
