@@ -97,15 +97,16 @@ def test_two_copies_in_a_process_share_the_running_method_and_their_errors(proje
         const Stock = entity("Stock", {
           state: { sold: 0 },
           turns: { sell: (c) => ++c.state.sold, refuse() { throw new SoldOut("SoldOut"); } },
-          shared: { order: (c) => library.call(Stock, c.key).sell() },
+          shared: { sold: (c) => c.state.sold, order: (c) => library.call(Stock, c.key).sold() },
         });
         const once = new Sandbox(Stock).entity(Stock, "a", "id");
         const error = await once.refuse().catch((error) => error);
-        console.log(library.call === call, await once.order(), await once.order(), error.code);
+        await once.sell();
+        console.log(library.call === call, await once.order(), error.code);
         console.log(error instanceof library.EntityError, error instanceof SoldOut);
         """
     )
-    assert output(["node", "main.mjs"], project) == "false 1 1 SoldOut\ntrue false\n"
+    assert output(["node", "main.mjs"], project) == "false 1 SoldOut\ntrue false\n"
 
 
 @pytest.fixture(scope="module")
