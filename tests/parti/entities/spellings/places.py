@@ -22,7 +22,7 @@ from parti.entities._model.answers import ANSWERS, error_answer
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.logs import Entry
 from parti.entities._model.values.plain import pack, to_json, unpack
-from parti.entities._model.wire import Call
+from parti.entities._model.wire import Call, NewerArgumentsError
 from parti.entities.testing import check_shapes
 from tests.parti.entities.spellings.programs import imported
 
@@ -90,6 +90,9 @@ def _read_all(module, file, known, program):
     check_shapes(file.with_suffix(".shapes"), module.Shop)
     written = json.loads(file.read_text())
     for place, name, text, expected in written:
+        is_misfit_argument = name == "misfit" and place.endswith("argument")
+        if is_misfit_argument and _waits(module, place, bytes.fromhex(text)):
+            continue
         assert (place, name) in known, f"a {name} is no longer accepted as {place}"
         before = known[place, name]
         found = repr(read(module, place, data := bytes.fromhex(text)))
@@ -104,6 +107,15 @@ def _read_all(module, file, known, program):
         if place in PLACES and expected == repr(getattr(module, name)()):
             assert _unnamed(before) == _unnamed(expected), (place, before, expected)
     return len(written)
+
+
+def _waits(module, place, data):
+    """Return whether an argument waits for newer code. 0.8 dropped its undeclared keys."""
+    try:
+        read(module, place, data)
+    except NewerArgumentsError:
+        return True
+    return False
 
 
 def _readings(module, place, data, expected):
