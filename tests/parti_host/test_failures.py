@@ -233,11 +233,24 @@ async def test_partitions_leave_an_absent_application_and_return(box, app):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("grace_s", [0.001])
 async def test_a_host_that_was_ready_attaches_again_during_a_database_outage(box, app, store):
     store.away = True
-    app.version = 2
-    await until(lambda: box.host.counts.attaches == 2 and box.host.is_ready)
+    await app.stop()
+    await until(lambda: box.host.worker is None)
+    await app.start()
+    await until(lambda: box.host.counts.attaches >= 2 and box.host.is_ready)
     store.away = False
+
+
+@pytest.mark.slow
+async def test_changed_kinds_wait_for_the_database_to_check_their_names(box, app, store):
+    store.away = True
+    app.version = 2
+    await until(lambda: box.host.counts.attaches == 2 and box.host.worker._health.problem)
+    assert not box.host.is_ready
+    store.away = False
+    await until(lambda: box.host.is_ready)
 
 
 async def freeze(box, monkeypatch) -> None:
