@@ -3,9 +3,9 @@
 # The hot-path modules are compiled, which takes minutes; `--build-arg COMPILE=0` skips that.
 # `COMPILE=profile`, which releases use, takes three times as long and makes them faster.
 # The images need no shell, and run as 65532 on a read-only root.
-# To pin the base image: --build-arg BASE=python:3.11-slim@sha256:...
+# To pin the base image: --build-arg BASE=python:3.15-slim@sha256:...
 # /opt/parti/sbom.json lists the packages in an image, with their versions and licences (CycloneDX).
-ARG BASE=python:3.11-slim
+ARG BASE=python:3.15-slim
 
 FROM ${BASE} AS wheel
 ARG COMPILE=1

@@ -10,12 +10,6 @@ fi
 if [ -d ../shared ]; then
   export PARTI_PUBLIC_DATA_REQUIRED=1
 fi
-# The distribution's Python is built for speed; one that a version manager compiled first in the
-# path may need a third more time.
-python=/usr/bin/python3
-if "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))'; then
-  export PYTHON=$python
-fi
 
 # Runs a command with the usual limit of a user. That of root is higher, and would hide leaked sockets.
 with_few_files() {

@@ -34,7 +34,6 @@ from tests.support.optional import cannot, require_external
 
 REQUIRED: Final = "PARTI_PROGRAMS_REQUIRED"
 BUILD_S: Final = 1_200.0
-NEWEST_PYTHON: Final = "3.15.1"  # the newest for which all pinned packages have wheels
 NEWEST_POSTGRES: Final = "18.6"
 BENCH: Final = Path(__file__).with_name("bench") / "go"
 
@@ -257,6 +256,7 @@ def docs_example() -> Built:
     root = Path(__file__).parents[1]
     files = sorted(path for path in (root / "examples/docs").glob("*.*") if path.suffix != ".md")
     files.append(root / "tests/examples/docs/editors.mjs")
+    sockets = "ws@8.23.4"  # for the load: Node's WebSocket cannot drop a frozen connection
 
     def build(home: Path) -> None:
         (folder := home / "example-docs").mkdir()
@@ -265,8 +265,11 @@ def docs_example() -> Built:
         npm = Packaged("npm").get("npm")
         run([npm, "ci", "--ignore-scripts", "--no-audit"], folder=folder, deadline_s=BUILD_S)
         run([npm, "run", "build"], folder=folder, deadline_s=BUILD_S)
+        options = ["--no-save", "--ignore-scripts", "--no-audit"]
+        run([npm, "install", *options, sockets], folder=folder, deadline_s=BUILD_S)
 
-    return Built(hashlib.sha256(b"".join(map(Path.read_bytes, files))).hexdigest()[:12], build)
+    sources = b"".join(map(Path.read_bytes, files)) + sockets.encode()
+    return Built(hashlib.sha256(sources).hexdigest()[:12], build)
 
 
 def java_example() -> Built:
@@ -301,7 +304,7 @@ def unpack_promtool(home: Path) -> None:
 def download_jars(pom: Path, home: Path, name: str) -> None:
     """Download the dependencies of a Maven project as a folder for the class path of `java`."""
     shutil.copy(pom, home / "pom.xml")
-    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
+    goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
     maven = str(Packaged("maven").get("mvn"))
     run([maven, "-q", "-B", goal, f"-DoutputDirectory={name}"], folder=home, deadline_s=BUILD_S)
 
@@ -343,14 +346,14 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "typescript-tools": npm_folder(ROOT / "sdk" / "typescript"),
     "jest-tools": npm_folder(ROOT / "tests" / "sdks" / "jest"),
     "node-libraries": npm_libraries(
-        *("express@5.3.0", "@types/express@5.0.6", "fastify@5.12.10", "graphql@16.16.0"),
-        *("hono@4.13.28", "@hono/node-server@1.19.20", "@sentry/node@11.27.0", "signal-exit@4.1.0"),
-        *(f"@nestjs/{name}@11.2.16" for name in ("common", "core", "platform-express")),
+        *("express@5.3.0", "@types/express@5.0.6", "fastify@5.12.10", "graphql@17.2.0"),
+        *("hono@5.0.9", "@hono/node-server@2.2.0", "@sentry/node@11.31.0", "signal-exit@4.1.0"),
+        *(f"@nestjs/{name}@12.9.0" for name in ("common", "core", "platform-express")),
         *("pino@10.4.0", "winston@3.19.0", "bunyan@2.0.5"),
-        *("expect@29.7.0", "@vitest/expect@3.2.7", "chai@5.3.3"),
+        *("expect@30.5.2", "@vitest/expect@5.1.2", "chai@6.3.0"),
     ),
     "bun": npm_binary("bun", "1.5.0", "@oven/bun-linux-*/bin/bun"),
-    "deno": npm_binary("deno", "2.9.6", "@deno/linux-*-glibc/deno"),
+    "deno": npm_binary("deno", "2.9.10", "@deno/linux-*-glibc/deno"),
     "staticcheck": go_module("honnef.co/go/tools/cmd/staticcheck", "v0.8.2"),
     "curl": Packaged("curl"),
     "date-libraries": python_libraries("date-libraries", "freezegun==1.5.5", "time-machine==3.6.0"),
@@ -378,9 +381,8 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     "actionlint": conda_package("actionlint", "1.7.12", "actionlint"),
     "crane": conda_package("crane", "0.21.6", "crane"),
     "traefik": conda_package("traefik", "3.7.1", "traefik"),
-    "newest-python": conda_python(NEWEST_PYTHON, "newest-python"),
     "created-id-servers": npm_libraries(
-        "@modelcontextprotocol/sdk@1.32.3", "@tus/file-store@2.1.1", "@tus/server@2.4.5"
+        "@modelcontextprotocol/sdk@1.32.3", "@tus/file-store@2.1.2", "@tus/server@2.4.7"
     ),
     "docker-registry": Packaged("docker-registry"),
     "delay_link": go_folder(BENCH / "delay_link"),
@@ -419,15 +421,15 @@ PROGRAMS: Final[dict[str, Packaged | Built]] = {
     ),
     "error-tools": python_libraries(
         "error-tools",
-        *("django==5.2.20", "psycopg[binary]==3.3.11", "sentry-sdk==3.1.0", "structlog==26.1.0"),
+        *("django==6.1.4", "psycopg[binary]==3.3.11", "sentry-sdk==3.1.0", "structlog==26.1.0"),
     ),
     "node-error-tools": npm_libraries(
-        "@opentelemetry/api@1.9.0",
-        "@opentelemetry/exporter-trace-otlp-http@0.223.3",
-        "@opentelemetry/sdk-trace-node@2.12.2",
-        "@sentry/node@11.27.0",
+        "@opentelemetry/api@1.10.0",
+        "@opentelemetry/exporter-trace-otlp-http@0.303.0",
+        *(f"@opentelemetry/{name}@3.2.0" for name in ("context-async-hooks", "core", "sdk-trace")),
+        "@sentry/node@11.31.0",
     ),
-    "ddtrace": python_libraries("ddtrace", "ddtrace==4.16.1", "wrapt==2.5.2"),
+    "ddtrace": python_libraries("ddtrace", "ddtrace==4.18.1", "wrapt==2.5.2"),
 }
 # Only benchmarks need these. `make bench` builds each on first use.
 BENCH_ONLY: Final = {
@@ -446,7 +448,7 @@ BENCH_ONLY: Final = {
 }
 # Only `make rehearsal` needs these.
 REHEARSAL_ONLY: Final = {
-    "pypi-server": python_package("pypiserver", "2.4.2", "passlib==1.7.4", name="pypi-server"),
+    "pypi-server": python_package("pypiserver", "2.4.3", "passlib==1.7.4", name="pypi-server"),
     "verdaccio": npm_package("verdaccio", "6.8.0"),
 }
 

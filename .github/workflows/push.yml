@@ -21,11 +21,12 @@ jobs:
       fail-fast: false
       matrix:
         target: [test, slow]
+        python: ["3.11", "3.15"]
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: ${{ matrix.python }}
       - run: make ${{ matrix.target }}

@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.14"
       - run: make setup
       - run: .venv/bin/python -m tools.release "$PUSHED_TAG" "$GITHUB_REPOSITORY"
         env:
@@ -53,7 +53,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.14"
       - run: make setup
       - run: .venv/bin/python -m tools.dist --only images
       - uses: actions/upload-artifact@v4
@@ -75,7 +75,7 @@ jobs:
       - uses: actions/download-artifact@v5
         with:
           name: dist-packages
-      - run: pipx run cibuildwheel==4.3.5 --output-dir wheelhouse parti-*.tar.gz
+      - run: pipx run cibuildwheel==4.4.0 --output-dir wheelhouse parti-*.tar.gz
       - uses: actions/upload-artifact@v4
         with:
           name: dist-wheels-${{ matrix.runner }}
@@ -100,10 +100,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.14"
       - uses: actions/setup-node@v5
         with:
-          node-version: "24" # its npm knows trusted publishing
+          node-version: "26"
       - uses: actions/setup-go@v6
         with:
           go-version: stable

@@ -1,10 +1,10 @@
 # The worker and the web server of the chats. Context: the root of the repository.
-FROM python:3.11-slim AS build
+FROM python:3.15-slim AS build
 COPY . /src
 RUN python -m venv /opt/agent \
  && /opt/agent/bin/pip install --no-cache-dir "/src[postgres]" "fastapi>=0.135" pydantic-ai-slim uvicorn uvloop
 
-FROM python:3.11-slim
+FROM python:3.15-slim
 COPY --from=build /opt/agent /opt/agent
 COPY examples/agent /app/examples/agent/
 WORKDIR /app

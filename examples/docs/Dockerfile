@@ -1,5 +1,5 @@
 # The collaborative editor. Context: this folder.
-FROM node:22-slim
+FROM node:26-slim
 WORKDIR /app
 COPY package*.json ./
 RUN npm ci --ignore-scripts

@@ -1,5 +1,6 @@
 # The worker with its model, so that a pod downloads nothing. Context: the root of the repository.
-FROM python:3.11-slim AS build
+# onnxruntime has no build for Python 3.15 yet.
+FROM python:3.14-slim AS build
 COPY . /src
 RUN python -m venv /opt/embeddings \
  && /opt/embeddings/bin/pip install --no-cache-dir "/src[postgres]" uvloop \
@@ -7,7 +8,7 @@ RUN python -m venv /opt/embeddings \
  && /opt/embeddings/bin/hf download Xenova/all-MiniLM-L6-v2 onnx/model.onnx tokenizer.json \
       --local-dir /opt/embeddings/model
 
-FROM python:3.11-slim
+FROM python:3.14-slim
 COPY --from=build /opt/embeddings /opt/embeddings
 COPY examples/embeddings/*.py /app/examples/embeddings/
 WORKDIR /app

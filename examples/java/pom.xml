@@ -11,7 +11,8 @@
   <version>1</version>
 
   <properties>
-    <java.version>17</java.version>
+    <java.version>25</java.version>
+    <grpc-java.version>1.85.1</grpc-java.version>
     <!-- The folder that holds parti/v1/app.proto and parti/v1/errors.proto. -->
     <parti.protos>${project.basedir}/../../proto</parti.protos>
   </properties>

@@ -1,10 +1,10 @@
 # The search worker. Context: the root of the repository.
-FROM python:3.11-slim AS build
+FROM python:3.15-slim AS build
 COPY . /src
 RUN python -m venv /opt/search \
  && /opt/search/bin/pip install --no-cache-dir /src numpy uvloop
 
-FROM python:3.11-slim
+FROM python:3.15-slim
 COPY --from=build /opt/search /opt/search
 COPY examples/search/*.py /app/examples/search/
 WORKDIR /app

@@ -1,3 +1,3 @@
 module github.com/parti-dev/parti/sdk/go
 
-go 1.24
+go 1.27.0

@@ -3,9 +3,8 @@
 import { execSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
-import { fileURLToPath } from "node:url";
 
-process.chdir(dirname(fileURLToPath(import.meta.url)));
+process.chdir(import.meta.dirname);
 
 // npm runs this script when a project installs this folder, but does not install its compiler.
 if (!existsSync("node_modules/typescript")) {
@@ -13,6 +12,7 @@ if (!existsSync("node_modules/typescript")) {
   execSync(`npm ci ${options}`, { stdio: "inherit" });
 }
 
+// TypeScript stays at 6.0: version 7 lacks this API, and typescript-eslint does not accept it.
 const { default: ts } = await import("typescript");
 const { config } = ts.readConfigFile("tsconfig.json", ts.sys.readFile);
 const sources = readdirSync("src").map((name) => `src/${name}`);

@@ -1,4 +1,4 @@
-"""A private Docker engine for tests, which has the testbed's stand-in for `python:3.11-slim`.
+"""A private Docker engine for tests, which has the testbed's stand-in for `python:3.15-slim`.
 
     with docker_engine(tmp_path / "docker") as docker:
         run(["make", "images", "COMPILE=0"], environment=docker.environment)
@@ -27,7 +27,7 @@ from tests.kube.testbed.commands import TestbedError, run, tail, wait_for
 from tests.programs import BUILD_S, REQUIRED, Built
 from tests.support.optional import cannot, require_external
 
-BASE = "python:3.11-slim"
+BASE = "python:3.15-slim"
 START_S = 120.0
 # Debian 12's Docker predates buildx. The programs of this suite run on Debian 12's C library.
 _SUITE = "forky"

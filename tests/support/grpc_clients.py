@@ -11,7 +11,7 @@ from tests.kube.testbed.commands import run
 SOURCES = Path(__file__).parent / "programs" / "grpc_clients"
 GRPC_JS = "@grpc/grpc-js@1.14.7"
 BUILD_S = 1_200.0
-_COPY_JARS = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
+_COPY_JARS = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 
 
 def version(language: str) -> str:

@@ -14,7 +14,7 @@ from tests.kube.testbed.commands import run
 
 ROOT: Final = Path(__file__).parents[2]
 BUILD_S: Final = 1_200.0
-_TYPESCRIPT: Final = ("typescript@5.9.3", "@types/node@20.19.0")
+_TYPESCRIPT: Final = ("typescript@7.1.2", "@types/node@26.6.13")
 
 
 def _go(source: Path, target: Path) -> None:
@@ -34,7 +34,7 @@ def _typescript(source: Path, target: Path) -> None:
     shutil.copytree(source, target)
     install = ["npm", "install", "--prefix=.", "--ignore-scripts", "--no-audit", *_TYPESCRIPT]
     run(install, folder=target, deadline_s=BUILD_S)
-    flags = ["--strict", "--skipLibCheck", "--module", "nodenext", "app.mts"]
+    flags = ["--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node", "app.mts"]
     run([target / "node_modules/.bin/tsc", *flags], folder=target, deadline_s=BUILD_S)
     shutil.rmtree(target / "node_modules")
 
@@ -61,7 +61,9 @@ def _build(name: str, home: Path) -> None:
 
 def recipes() -> Iterator[tuple[str, str, Callable[[Path], None]]]:
     """Name, version and build of each; the version changes with its source."""
-    for name, (_, folder) in _SOURCES.items():
+    for name, (build, folder) in _SOURCES.items():
         paths = sorted([*(ROOT / folder).glob("*"), *(ROOT / folder).glob("src/*")])
         digest = hashlib.sha256(b"".join(path.read_bytes() for path in paths if path.is_file()))
+        if build is _typescript:
+            digest.update(" ".join(_TYPESCRIPT).encode())
         yield name, digest.hexdigest()[:12], partial(_build, name)

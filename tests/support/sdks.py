@@ -81,7 +81,7 @@ def go_app(source: Path, *flags: str) -> list[str]:
         for path in source.glob("*.go"):
             shutil.copy(path, home)
         needs = f'require {GO_MODULE} v0.0.0\nreplace {GO_MODULE} => "{GO}"\n'
-        (home / "go.mod").write_text(f"module app\ngo 1.24\n{needs}")
+        (home / "go.mod").write_text(f"module app\ngo 1.27.0\n{needs}")
         command = ["go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", "go-app"]
         environment = {**os.environ, "CGO_ENABLED": "0"}
         run([*command, *flags], environment=environment, folder=home, deadline_s=BUILD_S)

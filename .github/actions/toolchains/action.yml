@@ -1,16 +1,25 @@
 name: toolchains
-description: Python, Go, micromamba, and the distribution's packages that tests/programs.py lists.
+description: Python, Go, Node.js, Java, Rust, micromamba, and the distribution's packages that tests/programs.py lists.
 
 runs:
   using: composite
   steps:
     - uses: actions/setup-python@v6
       with:
-        python-version: "3.11"
+        python-version: "3.14"
     - uses: actions/setup-go@v6
       with:
         go-version: stable
         cache-dependency-path: tests/**/go.sum
+    - uses: actions/setup-node@v5
+      with:
+        node-version: "26"
+    - uses: actions/setup-java@v5
+      with:
+        distribution: temurin
+        java-version: "25"
+    - run: rustup update stable
+      shell: bash
     - uses: mamba-org/setup-micromamba@v3
     - name: Install the programs that need root
       shell: bash

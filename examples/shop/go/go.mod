@@ -1,6 +1,6 @@
 module shop
 
-go 1.24
+go 1.27.0
 
 require github.com/parti-dev/parti/sdk/go v0.0.0
 

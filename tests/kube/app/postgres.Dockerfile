@@ -1,6 +1,6 @@
 # A stand-in for the official image postgres:15, with Debian's server. Like that image, it runs as
 # user 999, and creates the database in PGDATA with the password POSTGRES_PASSWORD.
-FROM python:3.11-slim
+FROM python:3.15-slim-bookworm
 RUN useradd --uid 999 postgres \
  && mkdir /etc/postgresql-common \
  && echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf \

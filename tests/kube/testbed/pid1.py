@@ -56,16 +56,15 @@ class Daemon:
     def start(self, home: Path) -> None:
         """Start the daemon in a new session, with its own log."""
         log = os.open(home / "log" / f"{self.name}.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
-        self.pid = os.posix_spawn(
-            self.arguments[0],
-            self.arguments,
+        self.pid = os.posix_spawnp(
+            "setsid",  # conda-forge's Python lacks the option of that name
+            ["setsid", *self.arguments],
             os.environ,
             file_actions=[
                 (os.POSIX_SPAWN_DUP2, log, 1),
                 (os.POSIX_SPAWN_DUP2, log, 2),
                 (os.POSIX_SPAWN_CLOSE, log),
             ],
-            setsid=True,
             setsigdef=_BLOCKED,
             setsigmask=[],
         )

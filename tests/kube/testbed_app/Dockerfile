@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 # An application without dependencies, to prove that the testbed works.
-ARG BASE=python:3.11-slim
+ARG BASE=python:3.15-slim
 FROM ${BASE} AS check
 COPY app.py /app/app.py
 RUN python -m py_compile /app/app.py

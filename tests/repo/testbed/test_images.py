@@ -36,20 +36,20 @@ def test_what_a_dockerfile_builds_on() -> None:
         "# syntax=docker/dockerfile:1\n"
         "ARG BASE=docker.io/library/python:3.11-slim-bookworm\n"
         "FROM ${BASE} AS first\n"
-        "from --platform=linux/amd64 python:3.11-slim as Second\n"
+        "from --platform=linux/amd64 python:3.15-slim as Second\n"
         "FROM first AS third\n"
         "FROM Second\n"
         "FROM scratch\n"
     )
     assert buildah.bases(text) == [
         "docker.io/library/python:3.11-slim-bookworm",
-        "python:3.11-slim",
+        "python:3.15-slim",
     ]
 
 
 def test_an_image_that_only_a_registry_has_is_refused() -> None:
     with pytest.raises(TestbedError, match=r"no registry here: .* not alpine:3"):
-        buildah.bases("FROM alpine:3\nFROM python:3.11-slim\n")
+        buildah.bases("FROM alpine:3\nFROM python:3.15-slim\n")
 
 
 def test_an_image_that_was_built_here_needs_no_registry() -> None:
@@ -59,7 +59,7 @@ def test_an_image_that_was_built_here_needs_no_registry() -> None:
 
 def test_our_dockerfile_has_every_target_and_a_known_base() -> None:
     text = (layout.REPOSITORY / "Dockerfile").read_text()
-    assert buildah.bases(text) == ["python:3.11-slim"]
+    assert buildah.bases(text) == ["python:3.15-slim"]
     for target in ("sidecar", "operator", "example"):
         assert f"AS {target}\n" in text
 

@@ -1,9 +1,10 @@
 module leaks
 
-go 1.26.0
+go 1.27.0
 
-require github.com/parti-dev/parti/sdk/go v0.0.0
-
-require go.uber.org/goleak v1.3.0
+require (
+	github.com/parti-dev/parti/sdk/go v0.0.0
+	go.uber.org/goleak v1.3.0
+)
 
 replace github.com/parti-dev/parti/sdk/go => ../../../sdk/go

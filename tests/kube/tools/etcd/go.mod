@@ -1,7 +1,7 @@
 // etcd and its benchmark. `go install` refuses both, for their modules have replace directives.
 module parti/kube/etcd
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	go.etcd.io/etcd/server/v3

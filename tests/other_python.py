@@ -1,6 +1,6 @@
-"""Run the tests that depend most on Python's version with the newest supported Python.
+"""Run the tests that depend most on Python's version with the oldest or newest supported one.
 
-    python -m tests.newest_python [PATH...]
+    python -m tests.other_python oldest|newest [PATH...]
 
 These are the checks of the released API, the tests of callbacks, of entities' types, of deep JSON
 and of garbage collection, any further paths, and the smoke tests. The interpreter comes from
@@ -9,6 +9,7 @@ conda-forge, and its environment stays in `build/`.
 
 from __future__ import annotations
 
+import argparse
 import os
 import subprocess
 import sys
@@ -16,30 +17,32 @@ from collections.abc import Sequence
 from typing import Final
 
 from tests.kube.testbed.commands import TestbedError
-from tests.programs import BUILD_S, NEWEST_PYTHON, PROGRAMS
+from tests.programs import BUILD_S, conda_python
 from tests.support.layout import ROOT
 
-ENVIRONMENT: Final = f"build/python-{NEWEST_PYTHON}"
+VERSIONS: Final = {"oldest": "3.11", "newest": "3.15.1"}
 _TYPES: Final = (
     *("check", "constraints", "errors", "evolution", "library_values"),
-    *("round_trip", "state", "traps", "types", "values", "large_attributes"),
+    *("round_trip", "state", "traps", "types", "values", "large_attributes", "nesting"),
+    "model_names",
 )
 TESTS: Final = (
     *("tests/surface", "tests/parti/test_callbacks.py", "tests/parti/entities/spellings"),
     "tests/parti_operator/kube/test_decoding.py",
-    "tests/parti_common/test_garbage.py",
+    *("tests/parti_common/test_garbage.py", "tests/parti/test_items.py"),
     *(f"tests/parti/entities/test_{name}.py" for name in _TYPES),
 )
 
 
-def main(paths: Sequence[str]) -> int:
+def main(version: str, paths: Sequence[str]) -> int:
     """Return 0 if all tests pass. The smoke tests also run if others have failed."""
     try:
-        python = PROGRAMS["newest-python"].get("newest-python")
+        python = conda_python(version, "other-python").get("other-python")
     except TestbedError as error:
-        sys.exit(f"Python {NEWEST_PYTHON} is not available: {error}")
-    make = ["make", "--no-print-directory", f"VENV={ENVIRONMENT}", f"PYTHON={python.resolve()}"]
-    pytest = [f"{ENVIRONMENT}/bin/python", "-m", "pytest", "-n", "2", "--dist", "worksteal"]
+        sys.exit(f"Python {version} is not available: {error}")
+    venv = f"build/python-{version}"
+    make = ["make", "--no-print-directory", f"VENV={venv}", f"PYTHON={python.resolve()}"]
+    pytest = [f"{venv}/bin/python", "-m", "pytest", "-n", "2", "--dist", "worksteal"]
     if code := _run([*make, "setup"]):
         return code
     code = _run([*pytest, "-m", "not external", *TESTS, *paths])
@@ -55,4 +58,8 @@ def _run(command: Sequence[str]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("which", choices=VERSIONS)
+    parser.add_argument("paths", nargs="*")
+    given = parser.parse_args()
+    sys.exit(main(VERSIONS[given.which], given.paths))
