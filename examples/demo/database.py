@@ -12,12 +12,13 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from examples.demo.events import Event, Usage, is_error
 
 _BUSY_TIMEOUT_S = 10.0
+_COMMITS_PER_CHECKPOINT = 200
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS fences (partition INTEGER PRIMARY KEY, epoch INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS seen (message_id TEXT PRIMARY KEY) WITHOUT ROWID;
@@ -37,9 +38,11 @@ class Database:
     """A connection to the demo's database. Not shared between threads."""
 
     def __init__(self, path: Path) -> None:
-        self._connection = sqlite3.connect(path, timeout=_BUSY_TIMEOUT_S, isolation_level=None)
+        self._path, self._commits = path, 0
+        self._connection = self._connect()
         self._connection.execute("PRAGMA journal_mode=WAL")
         self._connection.execute("PRAGMA synchronous=NORMAL")
+        self._connection.execute("PRAGMA wal_autocheckpoint=0")  # see `_checkpoint`
         self._connection.executescript(_SCHEMA)
 
     def close(self) -> None:
@@ -87,6 +90,22 @@ class Database:
             self._connection.execute("ROLLBACK")
             raise
         self._connection.execute("COMMIT")
+        self._commits += 1
+        if self._commits % _COMMITS_PER_CHECKPOINT == 0:
+            self._checkpoint()
+
+    def _connect(self) -> sqlite3.Connection:
+        return sqlite3.connect(self._path, timeout=_BUSY_TIMEOUT_S, isolation_level=None)
+
+    def _checkpoint(self) -> None:
+        """Copy the write-ahead log into the file, while a second connection locks writers out.
+
+        Before SQLite 3.51.3, a checkpoint that overlaps another process's commit can lose data.
+        A failure must not fail the commit before it, and the next checkpoint makes up for it.
+        """
+        with suppress(sqlite3.OperationalError), closing(self._connect()) as guard:
+            guard.execute("BEGIN IMMEDIATE")
+            self._connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
 
     def _raise_fence(self, partition: int, epoch: int) -> None:
         written = self._connection.execute(

@@ -10,14 +10,13 @@ const FILES = {
 };
 const epochs = new WeakMap(); // the epoch under which each open document was loaded
 const unconfirmed = new WeakMap(); // by document, a callback for each edit that awaits a save
+const delayed = new WeakSet(); // the connections whose confirmations wait for a save
 const log = (what, name) => console.log(`${new Date().toISOString()} ${what} ${name}`);
 
-// Returns the Yjs update in a client's message, or null. SyncStep1, whose code is 0, only asks for the state.
-function editIn(bytes) {
+function isConfirmation(bytes) {
   const message = new IncomingMessage(bytes);
   message.readVarString(); // the document's name
-  const isSync = [MessageType.Sync, MessageType.SyncReply].includes(message.readVarUint());
-  return isSync && message.readVarUint() !== 0 ? message.readVarUint8Array() : null;
+  return message.readVarUint() === MessageType.SyncStatus;
 }
 
 // A hook that throws null ends Hocuspocus's handling of the request without an error.
@@ -42,23 +41,26 @@ new Server({
   },
   // Hocuspocus names the document in its messages, and the gateway sees only the URL.
   async onConnect({ documentName, requestHeaders }) {
-    if (documentName !== requestHeaders["parti-key"]) throw new Error("the URL names another document");
+    if (documentName !== requestHeaders.get("parti-key")) throw new Error("the URL names another document");
   },
   async onLoadDocument({ document, documentName, requestHeaders }) {
-    epochs.set(document, requestHeaders["parti-epoch"]);
+    epochs.set(document, requestHeaders.get("parti-epoch"));
     unconfirmed.set(document, []);
     const saved = await load(documentName, epochs.get(document));
     if (saved.length) Y.applyUpdate(document, saved);
     log("opened", documentName);
   },
-  // Hocuspocus confirms an edit when this hook returns. Share the edit at once, but await its save.
-  async beforeHandleMessage({ instance, connection, document, documentName, update }) {
-    const edit = editIn(update);
-    if (!edit || connection.readOnly) return;
-    Y.applyUpdate(document, edit, connection);
-    const saved = new Promise((confirm) => unconfirmed.get(document).push(confirm));
-    instance.storeDocumentHooks(document, { document, documentName }); // also if nothing was new
-    await saved;
+  // Hocuspocus shares and confirms an edit at once. Hold the confirmation back until the next save.
+  // Awaiting the save in this hook would also delay the connection's later edits.
+  async beforeHandleMessage({ instance, connection, document, documentName }) {
+    if (connection.readOnly || delayed.has(connection)) return;
+    delayed.add(connection);
+    const send = connection.send.bind(connection);
+    connection.send = (bytes) => {
+      if (!isConfirmation(bytes)) return send(bytes);
+      unconfirmed.get(document).push(() => send(bytes));
+      instance.storeDocumentHooks(document, { document, documentName }); // also if nothing was new
+    };
   },
   async onStoreDocument({ document, documentName }) {
     const waiting = unconfirmed.get(document).splice(0);

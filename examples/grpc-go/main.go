@@ -1,5 +1,5 @@
 // A client of Router.SendStream: callers that each wait for their reply share one stream.
-// It prints the messages a second and the messages a frame. docs/reference/protocol.md says how to build it.
+// It prints the messages a second and the messages a frame. docs/sdk-authors/protocol.md says how to build it.
 package main
 
 import (

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -75,3 +76,25 @@ def test_a_failure_inside_leaves_nothing_behind(database: Database) -> None:
         database.count_event(3, 7, broken)
     database.count_event(3, 1, _EVENT)  # neither the fence of epoch 7 nor the event was kept
     assert database.usage() == {"user-1": Usage(1, 10, 0)}
+
+
+def test_checkpoints_lock_writers_out_and_bound_the_log(database: Database, tmp_path: Path) -> None:
+    was_locked = []
+
+    def try_to_write(statement: str) -> None:
+        if "wal_checkpoint" in statement:
+            with closing(sqlite3.connect(tmp_path / "usage.db", timeout=0)) as other:
+                try:
+                    other.execute("BEGIN IMMEDIATE")
+                    was_locked.append(False)
+                except sqlite3.OperationalError:
+                    was_locked.append(True)
+
+    database._connection.set_trace_callback(try_to_write)
+    sizes = []
+    for beat in range(600):
+        database.count_heartbeat(1, 1, beat)
+        sizes.append((tmp_path / "usage.db-wal").stat().st_size)
+    assert was_locked == [True] * 3
+    assert sizes[-1] < 2 * sizes[199]
+    assert database._connection.execute("PRAGMA wal_autocheckpoint").fetchall() == [(0,)]

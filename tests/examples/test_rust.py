@@ -35,8 +35,8 @@ KEYS = list({partition_of(b"k%d" % n, 2 * PARTITIONS): f"k{n}" for n in range(1_
 
 
 def sql(folder, statement):
-    with closing(sqlite3.connect(folder / "counters.db", WAIT_S)) as database, database:
-        return database.execute(statement).fetchall()
+    with closing(sqlite3.connect(folder / "counters.db", timeout=WAIT_S)) as db, db:
+        return db.execute(statement).fetchall()
 
 
 def worker_command(folder):

@@ -15,16 +15,16 @@ use std::env;
 use std::error::Error;
 use std::time::Duration;
 
-use tokio::signal::unix::{signal, SignalKind};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::transport::Endpoint;
 use tonic::Streaming;
+use tonic::transport::Endpoint;
 
 use counters::Database;
 use pb::worker_client::WorkerClient;
-use worker::{boottime_ms, Worker};
+use worker::{Worker, boottime_ms};
 
 const CREDITS: u32 = 64;
 const FRAME_BYTES_MAX: usize = 16 << 20; // tonic's default of 4 MiB would end the stream

@@ -4,11 +4,11 @@
 //! whole: its `lease` cannot start a message of an epoch that its `cancel` ends.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::future::{pending, Future};
+use std::future::pending;
 use std::mem::take;
 use std::time::Duration;
 
-use rustix::time::{clock_gettime, ClockId};
+use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

@@ -9,8 +9,9 @@ from tests.programs import program
 
 pytestmark = pytest.mark.external
 
-ONE_EDIT_AND_TWO_CALLS_TO_STORE = """
-import { Document, OutgoingMessage, Server } from "@hocuspocus/server";
+TWO_EDITS_AND_TWO_CALLS_TO_STORE = """
+import { Connection, Document, IncomingMessage, MessageType } from "@hocuspocus/server";
+import { OutgoingMessage, Server } from "@hocuspocus/server";
 import * as Y from "yjs";
 
 let [hooks, saves] = [null, 0];
@@ -22,28 +23,39 @@ globalThis.fetch = async (_, { body }) => {
 await import("./server.mjs");
 
 const [client, document] = [new Y.Doc(), new Document("notes")];
-client.getText().insert(0, "hello");
-const message = new OutgoingMessage("notes").createSyncMessage();
+let confirmed = 0;
+function send(bytes) {
+  const message = new IncomingMessage(bytes);
+  message.readVarString();
+  if (message.readVarUint() === MessageType.SyncStatus) confirmed += message.readVarUint();
+}
+const isReader = process.argv[1] === "reader";
+const connection = new Connection({ send }, null, document, "socket", {}, isReader);
 const payload = {
   document,
   documentName: "notes",
-  requestHeaders: { "parti-epoch": "1" },
+  requestHeaders: new Headers({ "parti-epoch": "1" }),
   instance: { storeDocumentHooks() {} },
-  connection: { readOnly: process.argv[1] === "reader" },
-  update: message.writeUpdate(Y.encodeStateAsUpdate(client)).toUint8Array(),
+  connection,
 };
 await hooks.onLoadDocument(payload);
-const confirmed = hooks.beforeHandleMessage(payload);
+connection.beforeHandleMessage(() => hooks.beforeHandleMessage(payload));
+for (const text of ["lo", "hel"]) {
+  client.getText().insert(0, text);
+  const message = new OutgoingMessage("notes").createSyncMessage();
+  connection.handleMessage(message.writeUpdate(Y.encodeStateAsUpdate(client)).toUint8Array());
+}
+await connection.waitForPendingMessages();
+const unsaved = [document.getText().toString(), confirmed];
 await hooks.onStoreDocument(payload);
 await hooks.onStoreDocument(payload);
-await confirmed;
-console.log(JSON.stringify([document.getText().toString(), saves]));
+console.log(JSON.stringify([...unsaved, saves, confirmed]));
 process.exit(0);
 """
 
 
 @pytest.mark.parametrize(("role", "text", "saves"), [("writer", "hello", 1), ("reader", "", 0)])
-def test_an_edit_is_applied_and_saved_once_unless_its_client_is_read_only(role, text, saves):
-    command = ["node", "--input-type=module", "--eval", ONE_EDIT_AND_TWO_CALLS_TO_STORE, role]
+def test_edits_apply_at_once_and_are_confirmed_after_one_save(role, text, saves):
+    command = ["node", "--input-type=module", "--eval", TWO_EDITS_AND_TWO_CALLS_TO_STORE, role]
     printed = subprocess.check_output(command, cwd=program("example-docs"), timeout=60)
-    assert json.loads(printed.splitlines()[-1]) == [text, saves]
+    assert json.loads(printed.splitlines()[-1]) == [text, 0, saves, 2 * saves]

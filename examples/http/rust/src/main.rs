@@ -1,4 +1,4 @@
-use axum::{body::Bytes, http::HeaderMap, routing::post, Router};
+use axum::{Router, body::Bytes, http::HeaderMap, routing::post};
 use std::{collections::BTreeMap, env, error::Error, sync::Mutex};
 
 static VISITS: Mutex<BTreeMap<String, u32>> = Mutex::new(BTreeMap::new());

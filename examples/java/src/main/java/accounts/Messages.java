@@ -48,7 +48,7 @@ class Messages {
   /** Drops a partition's memory, unless a PUT of a newer epoch has overtaken this request. */
   @DeleteMapping("/partitions/{number}")
   void revoke(@PathVariable int number, @RequestHeader("Parti-Epoch") long epoch) {
-    held.computeIfPresent(number, (unused, old) -> old.epoch > epoch ? old : null);
+    held.computeIfPresent(number, (_, old) -> old.epoch > epoch ? old : null);
   }
 
   /** Answers 409. After 429 or 503, the caller would get an unknown outcome. */
@@ -59,7 +59,7 @@ class Messages {
 
   /** Returns the partition's memory for this epoch. What an older epoch has left is stale. */
   private Partition partition(int number, long epoch) {
-    var found = held.compute(number, (unused, old) ->
+    var found = held.compute(number, (_, old) ->
         old != null && old.epoch >= epoch ? old : new Partition(number, epoch, database, transactions));
     if (found.epoch > epoch) {
       throw new Partition.Rejected("epoch " + epoch + " of partition " + number + " is over");
