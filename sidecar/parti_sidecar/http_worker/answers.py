@@ -91,7 +91,10 @@ def checked_refusal(answer: Answer, rule: BusyRule, elapsed_ms: int, timeout_ms:
     prompt = elapsed_ms < min(PROMPT_MS, timeout_ms / 2)
     if rule is BusyRule.PROMPT and (prompt or answer.status == HTTPStatus.TOO_MANY_REQUESTS):
         return answer
-    cause = f"after {elapsed_ms} ms without Retry-After, so it may have run (worker_busy_rule): "
+    cause = (
+        f"after {elapsed_ms} ms without Retry-After, so it may have run (worker_busy_rule); "
+        "send that header if the handler has done nothing: "
+    )
     return Answer(Verdict.LOST, answer.status, cause.encode() + answer.body)
 
 

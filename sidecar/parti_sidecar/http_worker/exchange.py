@@ -6,7 +6,7 @@ from collections.abc import Callable
 from http import HTTPStatus
 
 from parti_common.clocks import wall_clock_unix_ms
-from parti_http1.connection import Connection, Response
+from parti_http1_client.connection import Connection, Response
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_worker.answers import (
     ERROR_BYTES_MAX,

@@ -9,9 +9,9 @@ import asyncio
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
-from parti_http1.connection import Connection
-from parti_http1.dialling import NOT_LISTENING
-from parti_http1.pool import DIALS_MAX, IdlePool
+from parti_http1_client.connection import Connection
+from parti_http1_client.dialling import NOT_LISTENING
+from parti_http1_client.pool import DIALS_MAX, IdlePool
 from parti_server.settings.worker_url import worker_endpoint
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_worker.answers import Answer, Verdict, no_answer

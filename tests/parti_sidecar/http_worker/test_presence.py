@@ -8,8 +8,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from parti_http1.connection import Response
-from parti_http1.health import HealthCheck
+from parti_http1_client.connection import Response
+from parti_http1_client.health import HealthCheck
 from parti_shard.errors import Executed, Reason
 from parti_sidecar.app_api.unary_values import Outcome
 from parti_sidecar.config.settings import SidecarConfig

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from parti_http1.connection import Connection, Response
+from parti_http1_client.connection import Connection, Response
 from parti_shard.errors import Executed, Reason
 from parti_sidecar.app_api.unary_values import Outcome
 from parti_sidecar.config.settings import BusyRule
@@ -89,6 +89,7 @@ async def test_a_refusal_that_may_have_run_is_unknown_and_not_retried(
         reason, executed, text = await failure_of(sent)
         assert (reason, executed) == UNKNOWN
         assert "too slow" in text
+        assert "send that header" in text
         assert (rig.verdicts["lost"], rig.verdicts["busy"]) == (1, 0)
         rig.passes(1_000)
         await rig.app.gets_nothing()

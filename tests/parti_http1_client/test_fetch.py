@@ -8,8 +8,8 @@ import socket
 
 import pytest
 
-from parti_http1.connection import fetch
-from parti_http1.dialling import NOT_LISTENING, Endpoint
+from parti_http1_client.connection import fetch
+from parti_http1_client.dialling import NOT_LISTENING, Endpoint
 
 REQUEST = b"GET / HTTP/1.1\r\n\r\n"
 

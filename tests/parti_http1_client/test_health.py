@@ -6,8 +6,8 @@ import asyncio
 import logging
 import socket
 
-from parti_http1.dialling import Endpoint
-from parti_http1.health import HealthCheck
+from parti_http1_client.dialling import Endpoint
+from parti_http1_client.health import HealthCheck
 
 HTTP2_SETTINGS = bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
 

@@ -7,10 +7,10 @@ from contextlib import asynccontextmanager, closing
 
 import pytest
 
-from parti_http1.connection import Connection, Response
-from parti_http1.dialling import Endpoint, dial
+from parti_http1_client.connection import Connection, Response
+from parti_http1_client.dialling import Endpoint, dial
 from tests.parti_gateway.wire import Peer, request
-from tests.parti_http1.endings import BODY, ENDINGS, is_in_time_wait, needs_linux
+from tests.parti_http1_client.endings import BODY, ENDINGS, is_in_time_wait, needs_linux
 
 
 class Awaited(Response):

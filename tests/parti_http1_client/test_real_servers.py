@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 
 import pytest
 
-from tests.parti_http1.endings import REAL_SERVERS
+from tests.parti_http1_client.endings import REAL_SERVERS
 from tests.process.gateway.harness import PATIENT, gateway_cluster
 from tests.process.http_workers.servers import serving
 from tests.support.waiting import until

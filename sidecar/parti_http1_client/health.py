@@ -7,8 +7,8 @@ import logging
 from typing import Final
 
 from parti_common.logs import event
-from parti_http1.connection import Response, fetch
-from parti_http1.dialling import Endpoint
+from parti_http1_client.connection import Response, fetch
+from parti_http1_client.dialling import Endpoint
 
 FAILURES_MAX: Final = 3  # consecutive failed checks, after which the application counts as lost
 POLL_S: Final = 0.1

@@ -11,8 +11,8 @@ from typing import Final, cast
 
 import httptools
 
-from parti_http1.dialling import Endpoint, acknowledge_at_once, dial, skip_time_wait
-from parti_http1.stream_ends import closes_late
+from parti_http1_client.dialling import Endpoint, acknowledge_at_once, dial, skip_time_wait
+from parti_http1_client.stream_ends import closes_late
 
 HEAD_BYTES_MAX: Final = 64 << 10
 EXCERPT_BYTES: Final = 1_024  # how much of a body `fetch` keeps by default, for messages

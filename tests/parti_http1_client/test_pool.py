@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from parti_http1.dialling import Endpoint
-from parti_http1.pool import SPENT_MAX, SPENT_MS, IdlePool
+from parti_http1_client.dialling import Endpoint
+from parti_http1_client.pool import SPENT_MAX, SPENT_MS, IdlePool
 
 
 class Fake:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Final, Generic, Protocol, TypeVar
 
-from parti_http1.dialling import NOT_LISTENING, Endpoint, dial
+from parti_http1_client.dialling import NOT_LISTENING, Endpoint, dial
 
 # Shorter than the keep-alive timeouts of servers (1 s or more). If a server closed a connection
 # just as a request arrived, the outcome of that request would be unknown.
