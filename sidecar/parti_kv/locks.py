@@ -43,6 +43,11 @@ class Locks:
         queue = self.queues.get(name)
         return queue is not None and next(iter(queue)) == session
 
+    def waits(self, name: bytes, session: SessionId) -> bool:
+        """Return whether the session is queued behind the holder."""
+        queue = self.queues.get(name)
+        return queue is not None and session in queue and next(iter(queue)) != session
+
     def has_room(self, name: bytes) -> bool:
         """Return whether the limits allow another ticket for this lock."""
         queue = self.queues.get(name)

@@ -129,11 +129,10 @@ def list_keys(settings: Settings, prefix: str, *, keys_only: bool) -> None:
         more = True
         while more:
             page: kv_pb2.KvRangeReply = app.call(app.kv.Range, request)
-            for item in page.items:
-                if settings.as_json:
-                    output.line(_item_json(item, keys_only=keys_only))
-                else:
-                    rows.append((visible(item.key), item.revision, visible(item.value)))
+            if settings.as_json:
+                output.lines([_item_json(item, keys_only=keys_only) for item in page.items])
+            else:
+                rows += [(visible(x.key), x.revision, visible(x.value)) for x in page.items]
             more = page.more
             if more:
                 request.after = page.items[-1].key

@@ -180,14 +180,14 @@ class KvService:
         watchers = self._watchers
         after = request.after if request.HasField("after") else None
         store, reached = await watchers.start(after, request.history_id)
-        with watchers.watching() as changed:
+        with watchers.watching_keys(store, request.prefix) as watch:
             now_s = asyncio.get_running_loop().time
             await context.write(
                 kv_pb2.KvWatchReply(reached=reached, history_id=watchers.history_id())
             )
-            reported, reported_at_s = reached, now_s()
+            reported, due_s = reached, now_s() + watchers.progress_s
             while True:
-                changed.clear()
+                watch.changed.clear()
                 before = reached
                 read = partial(changes_after, store, before, request.prefix)
                 (changes, reached), share = await self._watches.when_it_fits(context, read)
@@ -196,13 +196,15 @@ class KvService:
                 # history.
                 if caught_up:
                     reached = max(reached, store.revision)
-                progress_due = watchers.stopping or now_s() - reported_at_s >= watchers.progress_s
+                progress_due = watchers.stopping or now_s() >= due_s
                 if changes or (reached > reported and progress_due):
                     await self._watches.write(context, watch_reply(changes, reached), share)
-                    reported, reported_at_s = reached, now_s()
+                    reported, due_s = reached, now_s() + watchers.progress_s
+                elif progress_due and caught_up:
+                    due_s = now_s() + watchers.progress_s
                 del changes  # Free the changes, which the history may drop while this watch waits.
                 if caught_up:
-                    await within(changed.wait(), watchers.progress_s)
+                    reached = await watch.wait(reached, due_s - now_s())
 
     def prepare_to_stop(self) -> None:
         """Make every watch report its progress, so that it can resume after a restart."""
@@ -228,7 +230,7 @@ class KvService:
     async def _until_held(self, name: bytes, session: SessionId) -> None:
         """Wait until the session holds the lock. Raise PartiError if it has left the queue."""
         store = self._calls.store()
-        with self._watchers.watching(name) as changed:
+        with self._watchers.watching(name, session) as changed:
             while not store.locks.holds(name, session):
                 if store.locks.ticket(name, session) is None:
                     text = "the session was closed or has expired while it waited"

@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 
 from parti_kv.errors import HistoryCompactedError
 from parti_kv.store import KvStore
-from parti_kv.values import Change, Revision
+from parti_kv.values import Change, Revision, SessionId
 from parti_shard.errors import Executed, Failure, PartiError, Reason, refuse
 from parti_shard.kv.access import TIMEOUT_MS
 from parti_sidecar.kv_api.calls import KvCalls
+from parti_sidecar.running.key_watchers import KeyWatcher, KeyWatchers
 from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.running.store_access import StoreSidecar
 
@@ -22,6 +24,24 @@ WATCH_CHANGES_MAX = 1_024  # history entries scanned for one reply
 WATCH_PROGRESS_S = 10.0  # interval of progress reports to a watch without changes
 
 _REWOUND = " (a new cluster or a forced quorum): read the range again, then watch from its revision"
+
+
+@dataclass(slots=True)
+class PrefixWatch:
+    """Lets a watch sleep through the changes of other keys. Clear `changed` before each read."""
+
+    changed: asyncio.Event
+    _store: KvStore
+    _index: KeyWatchers
+    _watcher: KeyWatcher
+
+    async def wait(self, reached: Revision, timeout_s: float) -> Revision:
+        """Wait for a change after `reached`; return the revision from which to read on."""
+        if reached < self._store.revision:  # the store has changed during a report
+            return reached
+        self._watcher.is_idle = True
+        await within(self.changed.wait(), timeout_s)
+        return max(reached, self._index.resume(self._watcher))
 
 
 class Watches:
@@ -60,7 +80,7 @@ class Watches:
         After a restart the history begins at the last snapshot. A watch of a quiet prefix that
         resumed from its last periodic report could fail with COMPACTED although it missed nothing.
         """
-        self.stopping = True
+        self.stopping = self._sidecar.store_watchers.wakes_all = True
         for changed in self._of_keys | self._of_locks:
             changed.set()
 
@@ -81,19 +101,38 @@ class Watches:
         return store, Revision(after)
 
     @contextmanager
-    def watching(self, lock: bytes | None = None) -> Iterator[asyncio.Event]:
-        """Yield an event that is set when the named lock changes or, without a name, any key."""
+    def watching_keys(self, store: KvStore, prefix: bytes) -> Iterator[PrefixWatch]:
+        """Yield a watch of the keys with a prefix."""
+        self.check_room()
+        changed = asyncio.Event()
+        watcher = KeyWatcher(prefix, changed.set)
+        self._of_keys.add(changed)
+        try:
+            with self._sidecar.store_watchers.watch_keys(store, watcher) as index:
+                yield PrefixWatch(changed, store, index, watcher)
+        finally:
+            self._of_keys.remove(changed)
+
+    @contextmanager
+    def watching(self, lock: bytes, waiter: SessionId | None = None) -> Iterator[asyncio.Event]:
+        """Yield an event that is set when the named lock changes.
+
+        For a `waiter`, it is set only when that session has got the lock or left the queue.
+        Otherwise each handover would run the tasks of all waiters.
+        """
         self.check_room(lock)
-        changed, watchers = asyncio.Event(), self._sidecar.store_watchers
-        stop = (
-            watchers.watch(changed.set) if lock is None else watchers.watch_lock(lock, changed.set)
-        )
-        events = self._of_keys if lock is None else self._of_locks
-        events.add(changed)
+        changed, store = asyncio.Event(), self._calls.store()
+
+        def wake() -> None:
+            if waiter is None or not store.locks.waits(lock, waiter):
+                changed.set()
+
+        stop = self._sidecar.store_watchers.watch_lock(lock, wake)
+        self._of_locks.add(changed)
         try:
             yield changed
         finally:
-            events.remove(changed)
+            self._of_locks.remove(changed)
             stop()
 
 

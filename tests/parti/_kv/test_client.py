@@ -12,6 +12,7 @@ import parti
 from parti import _limits as limits
 from parti import kv
 from parti._kv.sessions import Session
+from parti_sidecar.kv_api import stream
 from tests.parti.real_sidecar import Sidecar, sidecar
 from tests.support.waiting import until
 
@@ -26,6 +27,23 @@ async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Sidecar]:
 async def client(harness: Sidecar) -> AsyncIterator[parti.Client]:
     async with parti.Client(harness.address) as opened:
         yield opened
+
+
+async def test_stale_reads_share_frames_and_pass_reads_that_wait_for_a_leader(
+    harness: Sidecar, client: parti.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await client.kv.put("k", "v")
+    frames, received = [], stream.KvStream.received
+    monkeypatch.setattr(stream.KvStream, "received", lambda *x: frames.append(x[1]) or received(*x))
+    monkeypatch.setattr(type(harness.driver.member.kv), "read", lambda *_: None)
+    monkeypatch.setattr(stream, "REQUESTS_OPEN_MAX", 1)
+    waiting = asyncio.ensure_future(client.kv.get("k"))
+    await until(lambda: any(frame.read_id for frame in frames))
+    entries = await asyncio.gather(*(client.kv.get("k", stale=True) for _ in range(100)))
+    assert entries == [kv.Entry(b"v", 1, 1)] * 100
+    assert [len(frame.read_id) for frame in frames if frame.stale] == [100]
+    assert waiting.cancel()
+    await asyncio.wait({waiting})
 
 
 async def test_put_get_delete(client: parti.Client) -> None:

@@ -55,7 +55,7 @@ async def test_a_lock_that_was_held_throughout_is_not_logged(client, caplog) -> 
 
 @pytest.mark.parametrize("kind", ["lock", "elect"])
 async def test_a_loss_interrupts_the_block_with_lock_lost(sidecar, client, kind) -> None:
-    with pytest.raises(parti.LockLost, match="report"):  # noqa: PT012
+    with pytest.raises(parti.LockLost, match=r"report.*acquire"):  # noqa: PT012
         async with getattr(client, kind)("report", ttl=2):
             sidecar.store.expire_sessions()
             await asyncio.sleep(20)

@@ -21,8 +21,7 @@ def slow_gets(monkeypatch) -> asyncio.Event:
     allowed, get = asyncio.Event(), service.KvService.get
 
     async def delayed(self, request, context):
-        if not request.stale:
-            await allowed.wait()
+        await allowed.wait()
         return await get(self, request, context)
 
     monkeypatch.setattr(service.KvService, "get", delayed)

@@ -189,6 +189,27 @@ async def test_a_lock_has_one_holder_and_rising_tokens(api):
     assert second["token"] > first["token"]
 
 
+async def test_a_waiter_wakes_only_when_it_gets_the_lock_or_leaves_the_queue(api, monkeypatch):
+    renewed, keep_alive = [], KvCalls.keep_alive
+
+    async def noted(calls, sessions):
+        renewed.extend(sessions)
+        return await keep_alive(calls, sessions)
+
+    path = "/v1/lock/acquire?name=a&ttl_ms=600000&wait_ms="
+    holder, second, third, last = [(await api.ask("POST", f"{path}1"))["session"] for _ in range(4)]
+    waits = {
+        session: asyncio.create_task(api.ask("POST", f"{path}15000&session={session}", status=code))
+        for session, code in {second: 200, third: 410, last: 200}.items()
+    }
+    await until(lambda: len(api.watches._of_locks) == len(waits))
+    monkeypatch.setattr(KvCalls, "keep_alive", noted)
+    for released, woken in ((third, third), (holder, second), (second, last)):
+        await api.ask("POST", f"/v1/lock/release?session={released}")
+        assert (await waits[woken]).get("held", False) == (woken != released)
+    assert renewed == [third, second, last]
+
+
 async def test_a_released_lock_cannot_be_renewed(api):
     session = (await api.ask("POST", "/v1/lock/acquire?name=a&ttl_ms=50000"))["session"]
     assert await api.ask("POST", f"/v1/lock/renew?session={session}") == {"valid_ms": 49_000}
@@ -274,15 +295,13 @@ async def test_watches_count_as_requests_and_leave_room_for_the_holder_of_a_lock
 
 @pytest.mark.slow
 async def test_an_item_of_any_depth_is_refused_or_listed_whole(api):
-    statuses = set()
-    for depth in (100, *range(880, 1_000), 7_000):
+    for depth in (200, 201, *range(880, 1_000), 7_000):
         data, path = "[" * depth + "]" * depth, f"/v1/items?set=s{depth}"
         body = '{"add": [{"name": "a", "data": DATA}]}'.replace("DATA", data)
         async with api.session.post(path, data=body) as added, api.session.get(path) as listed:
-            statuses.add(added.status)
+            assert added.status == (200 if depth == 200 else 400), depth
             assert listed.status == 200, depth
             assert (data in await listed.text()) == (added.status == 200), depth
-    assert statuses == {200, 400}
 
 
 @pytest.mark.slow

@@ -42,7 +42,7 @@ from parti._kv.values import (
     item_of,
     txn_result,
 )
-from parti._kv.watches import Start, WatchStarts, follow
+from parti._kv.watches import Start, WatchStarts, each_change, follow
 from parti._runtime.loop import check_loop, running_loop
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
@@ -78,6 +78,7 @@ class Kv:
     def __init__(self, sidecar: Sidecar) -> None:
         self._sidecar = sidecar
         self._link: KvLink | None = None
+        self._stale_link: KvLink | None = None
         self._closed = False
         self._writes = Writes()
         # The write queues of expired sessions that still have writes in flight.
@@ -99,12 +100,11 @@ class Kv:
     ) -> Entry | None:
         """Read a key; None if it is absent."""
         if stale:
-            request = kv_pb2.KvGetRequest(key=checked_key(key), stale=True)
-            reply = await self.call("Get", request, kv_pb2.KvGetReply, timeout)
-            return Entry(reply.value, reply.revision, reply.created) if reply.found else None
-        if self.watch_starts.pending:
-            timeout = await self._after_watch_starts(timeout)
-        link = self._link or self.open_link()
+            link = self._stale_link or self._open_stale_link()
+        else:
+            if self.watch_starts.pending:
+                timeout = await self._after_watch_starts(timeout)
+            link = self._link or self.open_link()
         link.check_open(link.pending.reads)
         deadline = link.loop.time() + seconds(timeout)
         future: asyncio.Future[Entry | None] = link.loop.create_future()
@@ -150,16 +150,9 @@ class Kv:
         timeout: float | timedelta = TIMEOUT_S,  # noqa: ASYNC109 - of each page
     ) -> AsyncGenerator[Item, None]:
         """Yield all keys under a prefix, in order. Pages are read separately, not as a snapshot."""
-        after: bytes | None = None
-        while True:
-            page = await self.page(
-                prefix, after=after, keys_only=keys_only, stale=stale, timeout=timeout
-            )
-            for item in page.items:
+        async for items in pages(self, prefix, keys_only=keys_only, stale=stale, timeout=timeout):
+            for item in items:
                 yield item
-            if not page.more:
-                return
-            after = page.items[-1].key
 
     def watch(
         self, prefix: bytes | str = b"", *, after: int | None = None
@@ -176,6 +169,11 @@ class Kv:
                 restart or loaded snapshot. Read the range, then watch from its revision.
             NotExecuted: with reason OVERLOADED if the sidecar has reached its limit of watches.
         """
+        return each_change(self._watch_replies(prefix, after))
+
+    def _watch_replies(
+        self, prefix: bytes | str, after: int | None
+    ) -> AsyncGenerator[list[Change], None]:
         after = revision_or_none(after, "revision to watch from")
         request = kv_pb2.KvWatchRequest(prefix=_cut(prefix, "prefix"), after=after)
         start = None
@@ -289,13 +287,21 @@ class Kv:
 
     def open_link(self) -> KvLink:
         """Return the stream to the store, opening it on first use."""
-        if self._closed:  # The application may still hold this object after closing the client.
-            raise NotExecuted("the client is closed", Reason.DRAINING)
         if self._link is None:
-            check_loop(self._sidecar.loop)
-            self._link = KvLink(self._sidecar)
+            self._link = self._new_link(stale=False)
             self._link.pending.all_writes.append(self._writes)
         return self._link
+
+    def _open_stale_link(self) -> KvLink:
+        """Open the stream for stale reads. Without a leader, the other one fills up or pauses."""
+        self._stale_link = self._new_link(stale=True)
+        return self._stale_link
+
+    def _new_link(self, *, stale: bool) -> KvLink:
+        if self._closed:  # The application may still hold this object after closing the client.
+            raise NotExecuted("the client is closed", Reason.DRAINING)
+        check_loop(self._sidecar.loop)
+        return KvLink(self._sidecar, stale=stale)
 
     async def call(
         self,
@@ -321,16 +327,16 @@ class Kv:
             await asyncio.sleep(pause_s)
 
     async def close(self) -> None:
-        """Close the stream and the session."""
+        """Close the streams and the session."""
         self._closed = True
         keeper, self._keeper = self._keeper, None
         session, self._session = self._session, None
-        link, self._link = self._link, None
+        links, self._link, self._stale_link = (self._link, self._stale_link), None, None
         async with contextlib.AsyncExitStack() as closing:  # closes every part, even if cancelled
             closing.push_async_callback(self.watch_starts.close)
             if session is not None:
                 closing.push_async_callback(session.close)
-            if link is not None:
+            for link in filter(None, links):
                 closing.push_async_callback(link.close)
             if keeper is not None:
                 keeper.cancel()
@@ -383,6 +389,19 @@ class Kv:
         link.pending.all_writes.append(self._writes)
         if old.sent:
             self._old.append(old)
+
+
+async def pages(
+    kv: Kv, prefix: bytes | str, **options: Any
+) -> AsyncGenerator[Sequence[Item], None]:
+    """Yield the items of each page of a prefix. `options` are those of `Kv.page`."""
+    after: bytes | None = None
+    while True:
+        page = await kv.page(prefix, after=after, **options)
+        yield page.items
+        if not page.more:
+            return
+        after = page.items[-1].key
 
 
 def _cut(bound: object, what: str) -> bytes:

@@ -37,7 +37,8 @@ class LockLost(PartiError):  # noqa: N818 - the name states the fact callers bra
     """The lock is no longer held, or the client cannot confirm that it is."""
 
     def __init__(self, name: str) -> None:
-        super().__init__(f"the lock {name!r} is lost", Reason.SESSION_OVER)
+        remedy = "acquire it again before you continue its work"
+        super().__init__(f"the lock {name!r} is lost: {remedy}", Reason.SESSION_OVER)
 
 
 class Lock:

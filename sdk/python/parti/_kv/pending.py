@@ -77,7 +77,7 @@ class Write:
 
 
 class Read:
-    """A linearizable read that has no outcome yet."""
+    """A read that has no outcome yet."""
 
     __slots__ = ("deadline", "future", "key")
 

@@ -22,13 +22,14 @@ from parti_proto import kv_pb2, stream_pb2
 
 
 class KvLink(StreamKeeper):
-    """Keeps one `KV.Stream` open from the first operation on."""
+    """Keeps one `KV.Stream` open from the first operation on. `stale` applies to all its reads."""
 
     kind: ClassVar[stream_pb2.AppStreamKind] = stream_pb2.APP_STREAM_KIND_KV
     logger: ClassVar[logging.Logger] = logging.getLogger("parti.kv")
 
-    def __init__(self, sidecar: Sidecar) -> None:
+    def __init__(self, sidecar: Sidecar, *, stale: bool = False) -> None:
         super().__init__(sidecar)
+        self._stale = stale
         self.pending = Pending()
         self._resume: asyncio.TimerHandle | None = None  # ends the backoff after a refusal
         self._sweep = self.loop.create_task(as_coroutine(self._expire), name="parti-kv-sweep")
@@ -77,6 +78,8 @@ class KvLink(StreamKeeper):
         now = self.loop.time()
         frame = self.pending.take_frame(now)
         if frame is not None:
+            if self._stale:
+                frame.stale = True
             return frame.SerializeToString()
         if self.pending.paused_until > now and self._resume is None:
             self._resume = self.loop.call_at(self.pending.paused_until, self._pause_over)

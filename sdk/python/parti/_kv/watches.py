@@ -58,10 +58,18 @@ class WatchStarts:
             task.exception()  # mark it as retrieved: the watch may never be iterated
 
 
+async def each_change(replies: AsyncGenerator[list[Change], None]) -> AsyncGenerator[Change, None]:
+    """Yield the changes of `follow` one by one."""
+    async with aclosing(replies):
+        async for changes in replies:
+            for change in changes:
+                yield change
+
+
 async def follow(
     sidecar: Sidecar, request: kv_pb2.KvWatchRequest, start: asyncio.Task[Start] | None
-) -> AsyncGenerator[Change, None]:
-    """Yield the changes that `request` selects, resuming after each lost connection.
+) -> AsyncGenerator[list[Change], None]:
+    """Yield the changes of each reply to `request`, resuming after each lost connection.
 
     If `start` is given, its result says where the watch begins.
     """
@@ -72,7 +80,7 @@ async def follow(
         request.after, request.history_id = start.result()
     async with aclosing(watch(sidecar, "KV/Watch", request, kv_pb2.KvWatchReply)) as replies:
         async for reply in replies:
-            for change in changes_of(reply):
-                yield change
+            if reply.changes:
+                yield changes_of(reply)
             request.after = reply.reached
             request.history_id = reply.history_id or request.history_id

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 from collections import deque
-from collections.abc import AsyncGenerator
 from typing import Self
 
 from parti._sending.chunks import ReplyStream, next_chunks
-from parti._sync.loop_thread import LoopThread
+from parti._sync.batches import Batches
+from parti._sync.loop_thread import LoopThread, Source
 
 
 class SyncReplyStream:
@@ -47,14 +47,12 @@ class SyncReplyStream:
             self._loop.call(self._stream.aclose())
 
 
-def source_of(stream: SyncReplyStream) -> tuple[LoopThread, AsyncGenerator[bytes, None]]:
-    """Return the loop of a stream, and a generator of its unread chunks for that loop."""
+def source_of(stream: SyncReplyStream) -> Source[bytes]:
+    """Return the source of a stream's unread chunks."""
     loop, fetched, rest = stream._loop, stream._chunks, stream._stream  # noqa: SLF001  # own class
 
-    async def read() -> AsyncGenerator[bytes, None]:
-        while fetched:
-            yield fetched.popleft()
-        async for chunk in rest:
-            yield chunk
+    async def read() -> Batches[bytes]:
+        while chunks := await next_chunks(rest):
+            yield chunks
 
-    return loop, read()
+    return Source(loop, read(), fetched)

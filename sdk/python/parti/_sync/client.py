@@ -211,4 +211,4 @@ class SyncClient:
         async def find() -> Kv:
             return self._client.kv  # The store's client must be created in the event loop's thread.
 
-        return self._running().call(find())
+        return self._client._kv or self._running().call(find())  # noqa: SLF001 - saves a switch

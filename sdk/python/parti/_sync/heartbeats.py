@@ -13,8 +13,9 @@ from datetime import timedelta
 from typing import Any, TypeVar, overload
 
 from parti._arguments import kind_of, seconds
+from parti._sync.batches import Batches
 from parti._sync.chunks import SyncReplyStream, source_of
-from parti._sync.loop_thread import SOURCES, LoopThread
+from parti._sync.loop_thread import SOURCES, Source
 
 T = TypeVar("T")
 
@@ -45,9 +46,9 @@ def heartbeats(stream: Any, /, *, every: float | timedelta) -> Any:
     if isinstance(stream, AsyncIterator):
         return _read(stream, every_s)
     if isinstance(stream, SyncReplyStream):
-        return _read_blocking(stream, *source_of(stream), every_s)
+        return _read_blocking(stream, source_of(stream), every_s)
     if isinstance(stream, Generator) and stream in SOURCES:
-        return _read_blocking(stream, *SOURCES[stream], every_s)
+        return _read_blocking(stream, SOURCES[stream], every_s)
     text = "a stream that a client has returned, as in heartbeats(room.follow(), every=5)"
     raise TypeError(f"heartbeats needs {text}, not {kind_of(stream)}")
 
@@ -72,8 +73,16 @@ async def _read(stream: AsyncIterator[T], every_s: float) -> AsyncGenerator[T | 
 
 
 def _read_blocking(
-    stream: Any, loop: LoopThread, source: AsyncIterator[T], every_s: float
+    stream: Any, source: Source[T], every_s: float
 ) -> Generator[T | None, None, None]:
-    """Read the async `source` of a blocking `stream`, which would close it if it were dropped."""
+    """Read the `source` of a blocking `stream`, which would close it if it were dropped."""
+
+    async def read() -> Batches[T | None]:
+        async with contextlib.aclosing(_read(source.batches, every_s)) as batches:
+            if source.fetched:
+                yield [source.fetched.popleft() for _ in range(len(source.fetched))]
+            async for batch in batches:
+                yield (None,) if batch is None else batch
+
     with contextlib.closing(stream):
-        yield from loop.iterate(_read(source, every_s))
+        yield from source.loop.iterate_batches(read())

@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import Self
 
 from parti._arguments import seconds_or_none
-from parti._kv.client import TIMEOUT_S, Kv
+from parti._kv.client import TIMEOUT_S, Kv, pages
 from parti._kv.locks import Election, Lock, LockLost
 from parti._kv.values import (
     Action,
@@ -64,8 +64,8 @@ class SyncKv:
         timeout: float | timedelta = TIMEOUT_S,
     ) -> Iterator[Item]:
         """Yield all keys under a prefix, in order. Pages are read separately, not as a snapshot."""
-        return self._loop.iterate(
-            self._kv.range(prefix, keys_only=keys_only, stale=stale, timeout=timeout)
+        return self._loop.iterate_batches(
+            pages(self._kv, prefix, keys_only=keys_only, stale=stale, timeout=timeout)
         )
 
     def watch(self, prefix: bytes | str = b"", *, after: int | None = None) -> Iterator[Change]:
@@ -75,13 +75,13 @@ class SyncKv:
         and for each change; closing the client interrupts the wait.
         """
 
-        async def start() -> AsyncGenerator[Change, None]:
-            changes = self._kv.watch(prefix, after=after)
+        async def start() -> AsyncGenerator[list[Change], None]:
+            changes = self._kv._watch_replies(prefix, after)  # noqa: SLF001 - not for users
             if after is None:
                 await self._kv.watch_starts.wait(WAIT_MS_MAX / 1000)
             return changes
 
-        return self._loop.iterate(self._loop.call(start()))
+        return self._loop.iterate_batches(self._loop.call(start()))
 
     def put(
         self, key: bytes | str, value: bytes | str, *, timeout: float | timedelta = TIMEOUT_S

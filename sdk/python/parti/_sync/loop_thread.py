@@ -8,7 +8,9 @@ import os
 import sys
 import threading
 import weakref
+from collections import deque
 from collections.abc import AsyncGenerator, Coroutine, Iterator
+from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
 from parti._context.blocking import THIS_THREAD
@@ -16,16 +18,25 @@ from parti._context.call_chain import CALLER, current_chain
 from parti._runtime.forks import FORKED
 from parti._runtime.loop import running_loop
 from parti._runtime.threads import make_one_shot_event, start_thread
+from parti._sync.batches import Batches, arrived_together, singly
 from parti._sync.event_loop import new_loop
 
 T = TypeVar("T")
 
 STOP_S = 5.0  # time for cancelled calls to finish when the loop stops
 
-# For each result of `LoopThread.iterate`, its loop and the async generator that it reads.
-SOURCES: Final[weakref.WeakKeyDictionary[Any, tuple[LoopThread, AsyncGenerator[Any, None]]]] = (
-    weakref.WeakKeyDictionary()
-)
+
+@dataclass(slots=True)
+class Source(Generic[T]):
+    """What a blocking iterator reads: first the elements that it has fetched, then the batches."""
+
+    loop: LoopThread
+    batches: Batches[T]
+    fetched: deque[T]
+
+
+# The source of each result of `LoopThread.iterate_batches`.
+SOURCES: Final = weakref.WeakKeyDictionary[Any, Source[Any]]()
 
 
 class Job(Generic[T]):
@@ -114,19 +125,31 @@ class LoopThread:
         except asyncio.CancelledError:
             raise RuntimeError("the client was closed during the call") from None
 
-    def iterate(self, stream: AsyncGenerator[T, None]) -> Iterator[T]:
+    def iterate(self, stream: AsyncGenerator[T, None], *, read_ahead: bool = False) -> Iterator[T]:
         """Iterate over an async generator from blocking code, and close it when iteration ends.
+
+        With `read_ahead`, the elements that have arrived are fetched together. That does not suit
+        a stream that yields only its latest state.
+        """
+        return self.iterate_batches(arrived_together(stream) if read_ahead else singly(stream))
+
+    def iterate_batches(self, batches: Batches[T]) -> Iterator[T]:
+        """Iterate over the elements of batches, with one switch of threads for each batch.
 
         The garbage collector may end the iteration in any thread, including the loop's.
         """
-        chunks = self._iterate(stream)
-        SOURCES[chunks] = self, stream
-        return chunks
+        source = Source(self, batches, deque())
+        elements = self._iterate(batches, source.fetched)
+        SOURCES[elements] = source
+        return elements
 
-    def _iterate(self, stream: AsyncGenerator[T, None]) -> Iterator[T]:
+    def _iterate(self, stream: Batches[T], fetched: deque[T]) -> Iterator[T]:
         try:
             while True:
-                yield self.call(_step(stream))
+                if fetched and not self._stopped:
+                    yield fetched.popleft()
+                else:
+                    fetched.extend(self.call(_step(stream)))
         except StopAsyncIteration:
             return
         finally:

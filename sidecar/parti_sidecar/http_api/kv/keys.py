@@ -48,7 +48,8 @@ async def read_range(calls: KvCalls, _request: HttpRequest, query: Query) -> Htt
     """Answer with a page of the keys below a prefix."""
     store = await calls.read(store_timeout_ms(query), stale=flag(query, "stale"))
     page = page_of(store, as_bytes(query.get("prefix", "")), query)
-    items = [_entry(each, keys_only=flag(query, "keys_only")) for each in page.items]
+    keys_only = flag(query, "keys_only")
+    items = [_entry(each, keys_only=keys_only) for each in page.items]
     return ok({"items": items, "more": page.more, "revision": store.revision})
 
 
@@ -71,9 +72,11 @@ async def run_txn(calls: KvCalls, request: HttpRequest, query: Query) -> HttpRes
 
 
 def _entry(each: KeyRecord, *, keys_only: bool) -> dict[str, object]:
-    value = {} if keys_only else bytes_field("value", each.record.value)
-    revisions = {"revision": each.record.revision, "created": each.record.created}
-    return {**bytes_field("key", each.key), **value, **revisions}
+    fields, record = bytes_field("key", each.key), each.record
+    if not keys_only:
+        fields |= bytes_field("value", record.value)
+    fields["revision"], fields["created"] = record.revision, record.created
+    return fields
 
 
 def _txn_of(body: _Txn) -> Txn:

@@ -104,7 +104,7 @@ class Locks:
             rest_ms = arrived_ms + wait_ms - lease_clock_ms()
             if rest_ms <= 0 or self._watches.stopping:
                 return ok({"held": False, "session": session})
-            with self._watches.watching(name) as changed:
+            with self._watches.watching(name, session) as changed:
                 await within(changed.wait(), min(rest_ms, ttl_ms / RENEWALS_PER_TTL) / 1000)
 
     async def _renew(self, session: SessionId) -> int:

@@ -16,7 +16,7 @@ from parti_server.http.exchange import HttpRequest, Pieces
 from parti_server.http.queries import Query, as_bytes, number
 from parti_shard.errors import PartiError
 from parti_sidecar.http_api.kv.bodies import bytes_field
-from parti_sidecar.kv_api.watches import Watches, changes_after, within
+from parti_sidecar.kv_api.watches import Watches, changes_after
 
 
 async def watch_keys(watches: Watches, request: HttpRequest, query: Query) -> Pieces:
@@ -51,11 +51,11 @@ async def _events(
     def report(name: str, **data: object) -> bytes:
         return event({**data, "revision": reached}, name, f"{history}:{reached}")
 
-    with watches.watching() as changed:
+    with watches.watching_keys(store, prefix) as watch:
         yield report("start", history=history)
         due_s = now_s() + watches.progress_s
         while True:
-            changed.clear()
+            watch.changed.clear()
             before = reached
             (changes, reached), _ = changes_after(store, before, prefix)
             caught_up = reached == before
@@ -64,7 +64,10 @@ async def _events(
             if changes or watches.stopping or now_s() >= due_s:
                 yield report("changes", changes=[_change(each) for each in changes])
                 due_s = now_s() + watches.progress_s
-            await (within(changed.wait(), due_s - now_s()) if caught_up else asyncio.sleep(0))
+            if caught_up:
+                reached = await watch.wait(reached, due_s - now_s())
+            else:
+                await asyncio.sleep(0)
 
 
 def _change(change: Change) -> dict[str, object]:
