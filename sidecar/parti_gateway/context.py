@@ -10,11 +10,17 @@ from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import Final
 
 from parti_gateway.access_log import AccessLog
 from parti_gateway.buffers import Buffers
 from parti_gateway.control import FinishedSpan, Notice, Settings
+from parti_gateway.http.refusals import RefusalError
 from parti_gateway.limits import RESPONSE_BOUNDS_MS
+from parti_gateway.meter import Meter
+
+SERVER_ERROR_MIN: Final = 500
+_ROUTINE_ENDS: Final = ("OWNER_LOST", "DRAINING")  # every move and stop ends endless responses
 
 
 @dataclass(slots=True)
@@ -31,6 +37,7 @@ class Counts:
     spans_dropped: int = 0
     log_lines_dropped: int = 0
     shed: int = 0
+    errors: int = 0
     server_has_answered: bool = False
     calls: int = 0
     failed_calls: int = 0
@@ -56,6 +63,19 @@ class Context:
     access_log: AccessLog | None = None
     counts: Counts = field(default_factory=Counts)
     buffers: Buffers = field(default_factory=Buffers)
+    meter: Meter | None = None
+
+    def count_error(self, reason: str) -> None:
+        """Count a request of this gateway's clients that has failed through no fault of its own."""
+        self.counts.errors += 1
+        if self.meter is not None:
+            self.meter.failed(reason)
+
+    def count_refusal(self, refusal: RefusalError, *, is_answered: bool = False) -> None:
+        """Count the gateway's own error, unless the request is at fault or its end is routine."""
+        is_routine = is_answered and refusal.reason in _ROUTINE_ENDS
+        if refusal.status >= SERVER_ERROR_MIN and not is_routine:
+            self.count_error(refusal.reason)
 
 
 def reset_on_close(transport: asyncio.Transport, *, enabled: bool) -> None:

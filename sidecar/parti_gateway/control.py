@@ -116,6 +116,12 @@ class Leave(_Message, frozen=True):
     until_ms: int  # when the remaining requests are ended
 
 
+class Measure(_Message, frozen=True):
+    """The order to send `Measured` now, and to measure until the next such order."""
+
+    continues: bool = True  # False ends the measuring, without a reply
+
+
 # -- from the gateway
 
 
@@ -151,6 +157,16 @@ class ServerGone(_Message, frozen=True):
 
 class Left(_Message, frozen=True):
     """No client is being served any more, and the other gateways have closed their links."""
+
+
+class Measured(_Message, frozen=True):
+    """The traffic since the previous `Measure`. The three counts are exact."""
+
+    sent: int  # requests of this gateway's clients that have a route
+    delivered: int  # requests to this member's server, from clients of any gateway
+    failed: dict[str, int]  # by reason
+    samples: list[tuple[int, bytes, int]]  # partition, key or b"" if it is secret, and weight
+    latencies: list[tuple[float, int]]  # seconds until the response began, and weight
 
 
 class FinishedSpan(msgspec.Struct, frozen=True, array_like=True):
@@ -190,10 +206,13 @@ class Report(_Message, frozen=True):
     failed_calls: int = 0
     failing_key_hashes: list[int] = []
     inconclusive_calls: int = 0  # answers that report overload or a timeout
+    errors: int = 0  # of the `requests`, as in `Context.count_error`
 
 
-Order = Identity | TableRows | Lease | Start | Revoke | Located | Reroute | Draining | Leave
-Notice = Closed | Locate | LinkFailed | Busy | ServerGone | Left | Report
+Order = (
+    Identity | TableRows | Lease | Start | Revoke | Located | Reroute | Draining | Leave | Measure
+)
+Notice = Closed | Locate | LinkFailed | Busy | ServerGone | Left | Measured | Report
 
 ORDERS: msgspec.msgpack.Decoder[Order] = msgspec.msgpack.Decoder(Order)
 NOTICES: msgspec.msgpack.Decoder[Notice] = msgspec.msgpack.Decoder(Notice)

@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from parti_http1.pool import SPENT_MS
+from parti_http1_client.pool import SPENT_MS
 from tests.parti_gateway.rig import running_rig
-from tests.parti_http1.endings import BODY, ENDINGS, is_in_time_wait, needs_linux
+from tests.parti_http1_client.endings import BODY, ENDINGS, is_in_time_wait, needs_linux
 
 pytestmark = pytest.mark.usefixtures("connections_end")
 

@@ -10,8 +10,10 @@ UNKNOWN: Final = "-"
 KEY_CHARACTERS_MAX: Final = 80
 
 
-def rate_text(per_s: float) -> str:
+def rate_text(per_s: float | None) -> str:
     """Format a rate per second. Rates below 10 keep one decimal, so that 0.3 is not shown as 0."""
+    if per_s is None:
+        return UNKNOWN
     return f"{per_s:.1f}" if 0 < per_s < 9.95 else f"{per_s:,.0f}"
 
 

@@ -16,7 +16,7 @@ from parti_gateway.http.fields import (
     read_repaired_fields,
 )
 from parti_gateway.limits import RESPONSE_HEAD_BYTES_MAX
-from parti_http1.stream_ends import closes_late
+from parti_http1_client.stream_ends import closes_late
 
 # Properties of the request that affect its response.
 FOR_HEAD: Final = 1

@@ -57,6 +57,8 @@ class BoundRoute:
         self.name = (route.header or route.query or route.cookie).encode()
         self.folded_name = self.name.translate(FOLD_NAME)
         self.key_header = self.folded_name if route.header else b""
+        # Only a path's key is known to be no credential, so the statistics show no other.
+        self.has_secret_keys = bool(self.name or route.mint)
 
     def minted_headers(self, key: bytes, request: Request) -> bytes:
         """Return the response headers that give a minted key to the client."""

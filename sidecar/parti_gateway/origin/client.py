@@ -211,6 +211,8 @@ class Client(asyncio.Protocol):
         entry, timeout = self._log_entry(request), shared.timeouts.get(bound.timeout_ms)
         exchange = Exchange(shared.context, shared.dispatcher, self, request, entry, timeout)
         self.exchange, exchange.is_keyless = exchange, is_keyless
+        if (meter := shared.context.meter) is not None:
+            exchange.timing = meter.entered(key, is_secret=bound.has_secret_keys or is_keyless)
         head = request.forwarded(self._address)
         exchange.begin(path, key, head, body, extra_headers, last=not reader.in_body)
         if request.length:
@@ -227,6 +229,7 @@ class Client(asyncio.Protocol):
         """Count and log a request that is refused before it is routed; return the response."""
         context, entry = self._all.context, self._log_entry(request)
         response = refusal.response(with_body=request is None or request.method != b"HEAD")
+        context.count_refusal(refusal)
         context.counts.requests[route, refusal.outcome] += 1
         context.counts.responses[route, str(refusal.status)] += 1
         if entry is not None and context.access_log is not None:

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 from parti_common.logs import event
 from parti_gateway import spans
 from parti_gateway.access_log import Entry
-from parti_gateway.context import Context
+from parti_gateway.context import SERVER_ERROR_MIN, Context
 from parti_gateway.deadlines import Deadlines
 from parti_gateway.http.refusals import BAD_RESPONSE, RefusalError, lost, timed_out, unavailable
 from parti_gateway.http.requests import Request
@@ -23,6 +23,7 @@ from parti_gateway.http.websocket import ServerFrames
 from parti_gateway.limits import HELD_BYTES, SMALL_BYTES, WINDOW_BYTES, WINDOW_UPDATE_BYTES
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
+from parti_gateway.meter import Timing
 from parti_gateway.origin.dispatch import Dispatcher, backoff_ms
 
 REPEATS_MAX: Final = 2  # after unknown outcomes
@@ -61,6 +62,7 @@ class Exchange:
         "_dispatcher",
         "_entry",
         "_extra_headers",
+        "_has_failed",
         "_has_lost_server",
         "_head",
         "_link",
@@ -81,6 +83,7 @@ class Exchange:
         "key",
         "only_uploads",
         "retry_ms",
+        "timing",
         "tunnel",
     )
 
@@ -101,10 +104,11 @@ class Exchange:
         self._timeout = timeout
         self._link: Link | None = None
         self._span: spans.OpenSpan | None = None
+        self.timing: Timing | None = None  # only if the meter has sampled the request
         self.tunnel: ServerFrames | None = None
         self.is_keyless = False  # the key only chooses an owner, and the server does not get it
         self.only_uploads = False  # the response is complete, but the request's body is not
-        self._has_lost_server = False
+        self._has_lost_server = self._has_failed = False
         self.features = 0
         self._stream = self._owed = self._attempts = self._repeats = self.epoch = self.retry_ms = 0
 
@@ -229,6 +233,8 @@ class Exchange:
         maybe_executed = self._link is not None or self._repeats > 0
         self._detach(frames.RESET)
         if request is None:
+            if not self._has_failed:
+                self._context.count_refusal(refusal, is_answered=True)
             self._end(refusal.reason)
             if refusal.outcome == "timed_out":
                 self._client.cut("timeout")
@@ -237,6 +243,7 @@ class Exchange:
             return
         if self._repeats and refusal.status == 503:
             refusal = lost("OWNER_LOST", f"the first owner was lost, and {refusal.text}")
+        self._context.count_refusal(refusal)
         self._count(refusal.outcome, refusal.status, refusal.reason)
         if refusal.status >= 500 and request.is_event_source:
             response = refusal.event_stream(request.origin, maybe_executed=maybe_executed)
@@ -264,6 +271,8 @@ class Exchange:
                 counts.began(self._route, self._context.now_ms() - self.began_ms)
                 if self._entry is not None:
                     self._entry.status = status
+                if self.timing is not None and self._context.meter is not None:
+                    self._context.meter.answered(self.timing)
             if self._span is not None:
                 self._span.end(counts, status, error)
             self._request = self.held = self._span = None
@@ -334,6 +343,9 @@ class Exchange:
 
     def _on_head(self, status: int, data: bytes, *, last: bool) -> None:
         self._count("answered", status)
+        if status >= SERVER_ERROR_MIN:
+            self._has_failed = True
+            self._context.count_error("HANDLER_FAILED")
         if status == SWITCHING_PROTOCOLS:
             self.tunnel, self.is_uploaded, self._credit = ServerFrames(), False, WINDOW_BYTES
             self._stop_timeout()

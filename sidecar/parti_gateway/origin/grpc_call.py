@@ -21,6 +21,7 @@ from parti_gateway.http.routing import encoded_key
 from parti_gateway.limits import SMALL_BYTES, WINDOW_LOW_BYTES, WINDOW_UPDATE_BYTES
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
+from parti_gateway.meter import Timing
 from parti_gateway.origin.dispatch import Dispatcher, backoff_ms
 from parti_http2 import statuses
 from parti_http2.frames import INITIAL_WINDOW_BYTES
@@ -30,6 +31,17 @@ from parti_http2.server import ServerConnection
 from parti_http2.stream import Stream
 
 NEVER_MS: Final = 1 << 60
+# The statuses that stand for HTTP's 5xx.
+_ERRORS: Final = frozenset(
+    {
+        statuses.UNKNOWN,
+        statuses.DEADLINE_EXCEEDED,
+        statuses.UNIMPLEMENTED,
+        statuses.INTERNAL,
+        statuses.UNAVAILABLE,
+        statuses.DATA_LOSS,
+    }
+)
 
 
 class Carrier(Protocol):
@@ -58,6 +70,7 @@ class GrpcCall:
         self.route = ""
         self.key = b""
         self.features = frames.WITH_GRPC
+        self.timing: Timing | None = None  # only if the meter has sampled the call
         self.expires_ms = NEVER_MS
         self.deadline_ms = self.retry_ms = self.epoch = 0
         self._context = context
@@ -192,6 +205,8 @@ class GrpcCall:
         elif kind == frames.TRAILERS:
             self._detach(resets=False)
             block = data if self._is_answered else data + self._extra_fields
+            if number and number in _ERRORS:
+                self._context.count_error("HANDLER_FAILED")
             self._finish("answered", number, block)
         elif kind == frames.WINDOW:
             if self._held is not None:
@@ -262,6 +277,7 @@ class GrpcCall:
         # At a deadline, some servers reset the stream instead of sending a status.
         if self._context.now_ms() >= self.expires_ms:
             refusal = timed_out("the call's deadline has passed")
+        self._context.count_refusal(refusal, is_answered=self._is_answered)
         block = calls.refusal_trailers(refusal, maybe_executed=self._link is not None)
         if not self._is_answered:
             block = calls.RESPONSE_HEAD + block
@@ -308,6 +324,8 @@ class GrpcCall:
             counts.requests[self.route, outcome] += 1
             if outcome != "abandoned":
                 counts.began(self.route, self._context.now_ms() - self.began_ms)
+                if self.timing is not None and self._context.meter is not None:
+                    self._context.meter.answered(self.timing)
             if self._span is not None:
                 self._span.end(counts, error=error)
             if self._held is None:

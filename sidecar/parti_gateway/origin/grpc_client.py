@@ -208,6 +208,7 @@ class GrpcClient(asyncio.Protocol):
         if status == statuses.UNAVAILABLE:
             reason = "DRAINING" if self._goaway_ticks else "OVERLOADED"
             self._record(None, "unavailable", statuses.NAMES[status], reason)
+            self._context.count_error(reason)
         else:
             self._record(None, "invalid", statuses.NAMES[status], "INVALID_ARGUMENT")
 
@@ -242,6 +243,8 @@ class GrpcClient(asyncio.Protocol):
             return
         is_minted = not key and bound.route.mint
         call.key = secrets.token_hex(MINTED_KEY_BYTES).encode() if is_minted else key
+        if (meter := self._context.meter) is not None:
+            call.timing = meter.entered(call.key, is_secret=bound.has_secret_keys)
         if bound.timeout_ms and not 0 <= timeout_ms <= bound.timeout_ms:
             timeout_ms = bound.timeout_ms
         if timeout_ms >= 0:

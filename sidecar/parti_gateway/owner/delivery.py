@@ -22,7 +22,7 @@ from parti_gateway.links.link import Link
 from parti_gateway.owner.ends import EndsOwner, OwnerEnd, send_refusal
 from parti_gateway.owner.gate import Gate, HeldEpoch
 from parti_gateway.owner.pool import Pool, ServerConnection
-from parti_http1.dialling import acknowledge_at_once, skip_time_wait
+from parti_http1_client.dialling import acknowledge_at_once, skip_time_wait
 
 # The statuses of a handler that has failed. 503 stands for overload, and 504 for a timeout.
 _INCONCLUSIVE: Final = frozenset({503, 504})
@@ -109,6 +109,8 @@ class Delivery(OwnerEnd):
         self._server, connection.user, self.started_ms = connection, self, now_ms
         if self.held is not None:
             owner.responding[self] = None
+        if owner.context.meter is not None:
+            self.count_delivery(owner.context.meter)
         data, self._queued = self._queued, b""
         if not self._is_uploaded or len(data) > SMALL_BYTES:  # the origin can drop its copy
             self._link.send(self._stream, frames.WINDOW, WINDOW_BYTES - HELD_BYTES)

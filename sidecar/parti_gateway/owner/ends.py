@@ -12,6 +12,7 @@ from parti_gateway.http.refusals import RefusalError
 from parti_gateway.limits import REPORTED_KEYS_MAX
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
+from parti_gateway.meter import Meter
 from parti_gateway.owner.gate import HeldEpoch
 
 
@@ -51,6 +52,11 @@ class OwnerEnd(ABC):
             if len(counts.failing_key_hashes) < REPORTED_KEYS_MAX:
                 key_hash = xxh3_64_intdigest(self.key) if self.key else self.held.partition
                 counts.failing_key_hashes.add(key_hash)
+
+    def count_delivery(self, meter: Meter) -> None:
+        """Count a request that the server gets now, unless it is an eviction or a preflight."""
+        if self.key or self.held is None:
+            meter.delivered += 1
 
     @abstractmethod
     def proceed(self) -> None:

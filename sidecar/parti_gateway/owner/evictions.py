@@ -18,7 +18,7 @@ from parti_gateway.limits import EVICTED_KEYS_MAX
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.owner.ends import OwnerEnd
-from parti_http1.dialling import Endpoint
+from parti_http1_client.dialling import Endpoint
 from parti_http2 import statuses
 from parti_http2.messages import prefixed
 

@@ -122,6 +122,8 @@ class GrpcDelivery(OwnerEnd):
         connection.users[stream.id] = self
         if self.held is not None:
             self._owner.responding[self] = None
+        if self._context.meter is not None:
+            self.count_delivery(self._context.meter)
         data, self._queued, self._block = self._queued, b"", b""
         self._write(connection, stream, data)
 

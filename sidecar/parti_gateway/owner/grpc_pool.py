@@ -22,8 +22,8 @@ from typing import Final, Protocol
 from parti_gateway.context import Context
 from parti_gateway.control import ServerGone, Settings
 from parti_gateway.limits import CALLS_PER_CONNECTION_MAX, RESPONSE_HEAD_BYTES_MAX
-from parti_http1.dialling import NOT_LISTENING, Endpoint, connected_socket
-from parti_http1.pool import DIAL_TIMEOUT_S
+from parti_http1_client.dialling import NOT_LISTENING, Endpoint, connected_socket
+from parti_http1_client.pool import DIAL_TIMEOUT_S
 from parti_http2 import errors
 from parti_http2.client import ClientConnection
 from parti_http2.limits import Limits

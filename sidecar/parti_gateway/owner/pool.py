@@ -10,8 +10,8 @@ from typing import Final, Protocol, cast
 from parti_gateway.context import Context, reset
 from parti_gateway.control import ServerGone
 from parti_gateway.sockets import tune_for_server
-from parti_http1.dialling import NOT_LISTENING, Endpoint
-from parti_http1.pool import IdlePool
+from parti_http1_client.dialling import NOT_LISTENING, Endpoint
+from parti_http1_client.pool import IdlePool
 
 # Shorter than the keep-alive timeouts of common servers (2 s in Gunicorn), so that a request does
 # not meet a connection that the server is closing.

@@ -8,8 +8,8 @@ from typing import Final
 import grpc.aio
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 
-from parti_http1.connection import Response, fetch
-from parti_http1.health import HealthCheck
+from parti_http1_client.connection import Response, fetch
+from parti_http1_client.health import HealthCheck
 
 # Each check gets a new connection, so that no backoff hides a server that has just started.
 _OPTIONS: Final = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]

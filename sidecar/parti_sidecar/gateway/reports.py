@@ -14,7 +14,6 @@ from parti_sidecar.metrics.meters import Meters, SecondsHistogram
 from parti_sidecar.tracing.otlp import KIND_CLIENT, Span
 
 _BOUNDS_S: Final = tuple(bound_ms / 1000 for bound_ms in RESPONSE_BOUNDS_MS)
-_FAILURES: Final = frozenset({"lost", "unavailable"})
 
 
 class Reports:
@@ -64,10 +63,9 @@ class Reports:
 
 def _traffic_of(report: Report) -> admin_pb2.GatewayTraffic:
     seconds, requests = max(report.duration_ms, 1) / 1000, report.requests
-    failed = sum(count for (_, outcome), count in requests.items() if outcome in _FAILURES)
     return admin_pb2.GatewayTraffic(
         requests_per_s=sum(requests.values()) / seconds,
-        failed_per_s=failed / seconds,
+        failed_per_s=report.errors / seconds,
         http_connections=report.connections["http"] + report.connections.get("grpc", 0),
         websockets=report.connections["websocket"],
         waiting=report.waiting,

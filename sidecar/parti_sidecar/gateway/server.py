@@ -8,9 +8,9 @@ from typing import Final
 
 from parti_common.formats.gateway_routes import GRPC_HEALTH_PATH, GatewayProtocol
 from parti_common.net.backoff import Backoff, Schedule
-from parti_http1.connection import fetch
-from parti_http1.dialling import NOT_LISTENING
-from parti_http1.health import FAILURES_MAX, POLL_S, HealthCheck
+from parti_http1_client.connection import fetch
+from parti_http1_client.dialling import NOT_LISTENING
+from parti_http1_client.health import FAILURES_MAX, POLL_S, HealthCheck
 from parti_server.settings.worker_url import worker_endpoint
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway.grpc_health import GrpcHealthCheck

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from parti_common.formats.gateway_routes import GatewayProtocol, routes_from_json
@@ -17,7 +17,7 @@ from parti_common.net.addresses import split_address
 from parti_common.net.backoff import Backoff, Schedule
 from parti_common.net.grpc_transport import bind_socket
 from parti_gateway import control
-from parti_proto import peer_pb2
+from parti_proto import admin_pb2, peer_pb2
 from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId
 from parti_shard.member.member import Member
@@ -70,6 +70,7 @@ class GatewayService:
         self._attachment: Attachment | None = None
         self._wanted: asyncio.Queue[MemberId] = asyncio.Queue()  # at most one entry per member
         self._left: asyncio.Event | None = None
+        self._on_measured: Callable[[control.Measured], None] | None = None
         self._partitions_sent = 0
         if config.gateway_times.wait_ms <= config.gateway_times.closing_ms:
             event(
@@ -91,6 +92,19 @@ class GatewayService:
         """Return the reason why the gateway cannot serve clients; empty if it can."""
         is_serving = self._child is not None and self._child.is_serving
         return () if is_serving else ("the gateway process is not running",)
+
+    @property
+    def traffic(self) -> admin_pb2.GatewayTraffic:
+        """The figures of the process's latest report."""
+        return self.reports.traffic
+
+    def measure(self, on_reply: Callable[[control.Measured], None] | None) -> bool:
+        """Ask for the traffic since the last call, or end measuring; return whether it runs."""
+        self._on_measured = on_reply
+        if self._child is None or not self._child.is_serving:
+            return False
+        self._child.send(control.Measure(continues=on_reply is not None))
+        return True
 
     async def run(self, advertised: str) -> None:
         """Run gateway processes, one after the other, until cancelled."""
@@ -231,5 +245,7 @@ class GatewayService:
             self._left.set()
         elif isinstance(notice, control.Report):
             self.reports.add(notice)
+        elif isinstance(notice, control.Measured) and self._on_measured is not None:
+            self._on_measured(notice)
         if self._attachment is not None:
             self._attachment.on_notice(notice)

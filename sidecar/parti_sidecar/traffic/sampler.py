@@ -1,8 +1,6 @@
 """Sample the key, partition and latency of the messages that applications send at this member.
 
-Up to `SAMPLES_PER_SECOND`, every message is sampled. Above that, each sample is weighted to
-represent several, so CPU and memory hardly grow with the rate. The gaps between samples are random,
-because a fixed gap would always hit the same keys of a sender that cycles through them.
+The gateway process samples its own requests, and they are added to the same periods.
 """
 
 from __future__ import annotations
@@ -12,14 +10,17 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
+from parti_common.sampling import SampleGaps
 from parti_shard.errors import Failure
 from parti_shard.messages.batches import ForwardBatch, SendBatch
 from parti_shard.messages.outboxes import CLIENT, WORKER
 from parti_shard.origin.lanes import Outgoing
 
-SAMPLES_PER_SECOND: Final = 1_000
+if TYPE_CHECKING:  # a sidecar without a gateway does not load its modules
+    from parti_gateway.control import Measured
+
 _STEPS: Final = 8  # latency buckets per doubling, for an error of at most 4.5 %
 
 
@@ -49,9 +50,8 @@ class Sampler:
 
     def __init__(self, clock_s: Callable[[], float], random: Random) -> None:
         self._clock_s = clock_s
-        self._random = random
+        self._gaps = SampleGaps(random)
         self._period = Period(clock_s())
-        self._weight = 1
         self._skip = 0  # the number of messages to skip before the next sample
         # The start time and weight of each sampled message in progress, by stream.
         self._timed: dict[int, dict[int, tuple[float, int]]] = {}
@@ -60,9 +60,18 @@ class Sampler:
         """Return the finished period and start the next, adapting the sample weight to the rate."""
         ended, self._period = self._period, Period(self._clock_s())
         ended.length_s = self._period.began_s - ended.began_s
-        self._weight = max(1, math.ceil(ended.sent / SAMPLES_PER_SECOND))
-        self._skip = self._random.randrange(self._weight)
+        self._skip = self._gaps.begin_second(ended.sent)
         return ended
+
+    def add_requests(self, measured: Measured) -> None:
+        """Add the gateway's traffic to the current period."""
+        period = self._period
+        period.sent += measured.sent
+        period.delivered += measured.delivered
+        period.failed.update(measured.failed)
+        period.samples += map(Sample._make, measured.samples)
+        for seconds, weight in measured.latencies:
+            period.latency_us[_rounded_us(seconds)] += weight
 
     def entered(self, stream: int, batch: SendBatch, in_flight: Mapping[int, Outgoing]) -> None:
         count, position = len(batch.ids), self._skip
@@ -71,7 +80,7 @@ class Sampler:
             message = in_flight.get(batch.ids[position])
             if message is not None:
                 self._take(stream, message)
-            position += self._random.randrange(1, 2 * self._weight)
+            position += 1 + self._gaps.after_sample()
         self._skip = position - count
 
     def passing(self, kind: str, stream: int, batch: ForwardBatch) -> None:  # noqa: ARG002 - Observer
@@ -100,11 +109,9 @@ class Sampler:
             self._timed.pop(stream, None)
 
     def _take(self, stream: int, message: Outgoing) -> None:
-        samples = self._period.samples
-        samples.append(Sample(message.partition, message.key, self._weight))
-        self._timed.setdefault(stream, {})[message.client_id] = (self._clock_s(), self._weight)
-        if len(samples) % SAMPLES_PER_SECOND == 0:  # the rate has risen, so sample less often
-            self._weight *= 4
+        weight = self._gaps.weight
+        self._period.samples.append(Sample(message.partition, message.key, weight))
+        self._timed.setdefault(stream, {})[message.client_id] = (self._clock_s(), weight)
 
 
 def _rounded_us(seconds: float) -> int:

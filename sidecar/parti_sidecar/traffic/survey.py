@@ -19,7 +19,7 @@ from parti_sidecar.app_api.table_messages import member_name, table_of
 from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, CALLS_AT_ONCE, call_member
 from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.traffic.figures import of_members
-from parti_sidecar.traffic.meter import TrafficMeter
+from parti_sidecar.traffic.meter import MeasuredGateway, TrafficMeter
 from parti_sidecar.traffic.slow_targets import slow_targets
 
 CALLS_PER_S: Final = 16
@@ -39,13 +39,16 @@ class Survey:
     ) -> None:
         self.own_health = own_health
         self.http_port = 0
-        self.gateway: admin_pb2.GatewayTraffic | None = None  # kept up to date by the gateway
         self._sidecar = sidecar
         self._meter = TrafficMeter()
         self._polling = asyncio.Lock()
         self._calls = asyncio.Semaphore(CALLS_AT_ONCE)
         self._last = admin_pb2.GetTrafficReply()
         self._fresh_until_s = 0.0
+
+    def add_gateway(self, gateway: MeasuredGateway) -> None:
+        """Include the requests of this member's gateway."""
+        self._meter.gateway = gateway
 
     async def answer(self, request: admin_pb2.GetTrafficRequest) -> admin_pb2.GetTrafficReply:
         """Serve `GetTraffic`. Raises PartiError if this member is not in a cluster yet."""
@@ -139,7 +142,7 @@ class Survey:
             traffic=self._meter.read(router),
             load_partition=loads.keys(),
             load_per_s=loads.values(),
-            gateway=self.gateway,
+            gateway=self._meter.gateway.traffic if self._meter.gateway else None,
             health=self.own_health(),
         )
         own.traffic.slow.extend(slow_targets(router, self._sidecar.now_ms()))

@@ -33,12 +33,13 @@ REPORT = Report(
     responses={("/a", "200"): 76},
     waits={"/a": [2, *[0] * (len(RESPONSE_BOUNDS_MS) - 1), 1, 40_004]},
     log_lines_dropped=9,
+    errors=8,
 )
 
 
 def section(**member) -> list[str]:
     traffic = admin_pb2.GetTrafficReply(members=[admin_pb2.MemberTraffic(name="m1", **member)])
-    return re.findall("<td[^>]*>(.*?)</td>", parts(PAGE, traffic, (), 0)["gateways"])
+    return re.findall("<td[^>]*>(?:<span[^>]*>)?(.*?)<", parts(PAGE, traffic, (), 0)["gateways"])
 
 
 def test_counters_add_up_and_gauges_end_with_the_process():
@@ -46,7 +47,8 @@ def test_counters_add_up_and_gauges_end_with_the_process():
     reports = Reports(meters, [Route("/a", local=True)])
     reports.add(REPORT)
     reports.add(REPORT)
-    assert section(gateway=reports.traffic) == ["m1", "42", "4.0", "5", "1,234", "7", "6"]
+    cells = section(gateway=reports.traffic, health={"handler_errors_per_s": 3})
+    assert cells == ["m1", "42", "4.0", "5", "1,234", "7", "6", "3.0"]
     reports.process_exited()
     meter = meters.gateway
     assert (meter.requests["/a", "lost"], meter.cuts["move"], meters.spans.dropped) == (16, 2, 6)

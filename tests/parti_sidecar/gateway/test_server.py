@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from parti_http1.connection import Response
-from parti_http1.dialling import Endpoint
+from parti_http1_client.connection import Response
+from parti_http1_client.dialling import Endpoint
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway import server
 from parti_sidecar.gateway.grpc_health import GrpcHealthCheck

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
 from parti_common.net.credentials import Role
+from parti_common.sampling import SAMPLES_PER_SECOND
 from parti_common.text.traffic import key_text, latency_text, rate_text
+from parti_gateway.control import Measured
 from parti_proto import admin_pb2
 from parti_shard.ids import BY_KEY
 from parti_shard.messages.batches import SendBatch, WorkerInput, WorkerLoad
@@ -16,7 +20,8 @@ from parti_sidecar.rpc.access import needed_role
 from parti_sidecar.traffic import meter, survey
 from parti_sidecar.traffic.figures import of_members, of_periods
 from parti_sidecar.traffic.partition_load import PartitionRates
-from parti_sidecar.traffic.sampler import SAMPLES_PER_SECOND, Period, Sampler
+from parti_sidecar.traffic.sampler import Period, Sampler
+from tests.parti_operator.virtual_time import run_virtual
 from tests.parti_shard import router_fakes as fakes
 from tests.parti_sidecar.stub_sidecar import FakeCluster
 from tests.support.waiting import eventually
@@ -91,6 +96,34 @@ async def test_sampling_stops_without_reads(monkeypatch: pytest.MonkeyPatch) -> 
         assert traffic.read(router).measured_ms == traffic.read(router).measured_ms == 0
         assert len(router.observers) == 1
         await eventually(lambda: not router.observers, "sampling to stop")
+
+
+@pytest.mark.parametrize("process", ["replies", "is stuck", "has exited"])
+def test_a_period_includes_the_gateways_requests_and_ends_without_them(process, monkeypatch):
+    router, traffic = fakes.make_bench().router, meter.TrafficMeter()
+    gateway = traffic.gateway = Mock(traffic=admin_pb2.GatewayTraffic(waiting=5))
+    gateway.measure.return_value = process != "has exited"
+
+    async def main() -> None:
+        monkeypatch.setattr(meter, "time", Mock(monotonic=asyncio.get_running_loop().time))
+        traffic.read(router)
+        gateway.measure.assert_called_once()
+        await asyncio.sleep(1.25)
+        assert traffic.read(router).measured_ms == (1_000 if process == "has exited" else 0)
+        if process == "replies":
+            (on_reply,) = gateway.measure.call_args.args
+            on_reply(Measured(10, 5, {"HANDLER_FAILED": 5}, [(3, b"hot", 1)] * 10, [(0.02, 1)]))
+            got = traffic.read(router)
+            assert (got.sent_per_s, got.delivered_per_s, got.parked) == (8, 4, 5)
+            assert dict(got.failed_per_s) == {"HANDLER_FAILED": 4}
+            assert [(x.partition, x.key, x.sent_per_s) for x in got.top_keys] == [(3, b"hot", 8)]
+            assert got.p50_us == pytest.approx(20_000, rel=0.045)
+        await asyncio.sleep(1)
+        assert traffic.read(router).measured_ms
+        await asyncio.sleep(meter.UNREAD_PERIODS_MAX)
+        gateway.measure.assert_called_with(None)
+
+    run_virtual(main())
 
 
 async def test_a_reply_from_another_member_at_the_address_is_ignored(
