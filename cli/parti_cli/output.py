@@ -3,8 +3,8 @@
 Commands print only through this module, which escapes what a terminal would obey. So a command
 need not know which of its texts come from users.
 
-On a terminal, rich draws the tables. Elsewhere they are plain columns that are never truncated, so
-that `parti partitions | grep m2` works.
+On a terminal, tables fold their cells to its width. Elsewhere they are plain columns of any width,
+so that `parti partitions | grep m2` works.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import io
 import json
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import click
 
@@ -27,14 +27,17 @@ __all__ = [
     "escape_unencodable",
     "failure",
     "fields",
+    "json_text",
     "line",
+    "lines",
     "note",
-    "payload",
+    "payloads",
     "table",
 ]
 
 _GAP = "  "
 _LAYOUT = "\n\t"
+_to_json = json.JSONEncoder(ensure_ascii=False).encode
 
 
 def escape_unencodable() -> None:
@@ -55,9 +58,10 @@ def echo(text: str = "", *, multiline: bool = False) -> None:
     click.echo(visible(text, _LAYOUT if multiline else ""))
 
 
-def payload(text: str) -> None:
-    """Print a line with an application's reply, which a pipe or a file receives unchanged."""
-    click.echo(visible(text) if sys.stdout.isatty() else text, color=True)
+def payloads(texts: Iterable[str]) -> None:
+    """Print each reply of an application as it arrives. A pipe or a file receives it unchanged."""
+    for text in map(visible, texts) if sys.stdout.isatty() else texts:
+        click.echo(text, color=True)
 
 
 def document(value: object) -> None:
@@ -67,7 +71,18 @@ def document(value: object) -> None:
 
 def line(value: object) -> None:
     """Print a JSON document on a single line."""
-    click.echo(visible_json(json.dumps(value, ensure_ascii=False)))
+    lines([value])
+
+
+def lines(values: Sequence[object]) -> None:
+    """Print each value as `line` does, with one write for all."""
+    if values:
+        click.echo("\n".join(map(json_text, values)))
+
+
+def json_text(value: object) -> str:
+    """Return a value as JSON on one line, without characters that a terminal would act on."""
+    return visible_json(_to_json(value))
 
 
 def note(text: str, *, multiline: bool = False) -> None:
@@ -99,22 +114,10 @@ def table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
     """Print rows below their column titles."""
     cells = [[visible(str(cell)) for cell in row] for row in rows]
     if sys.stdout.isatty():
-        _draw(columns, cells)
+        from parti_cli.terminal_tables import drawn  # noqa: PLC0415 - rich is slow to import
+
+        click.echo(drawn(columns, cells))
         return
     texts = [[title.upper() for title in columns], *cells]
     widths = [max(len(row[position]) for row in texts) for position in range(len(columns))]
-    for row in texts:
-        padded = (f"{cell:<{width}}" for cell, width in zip(row, widths, strict=True))
-        click.echo(_GAP.join(padded).rstrip())
-
-
-def _draw(columns: Sequence[str], cells: Sequence[Sequence[str]]) -> None:
-    from rich.box import SIMPLE_HEAD  # noqa: PLC0415 - slow to import, needed on terminals only
-    from rich.console import Console  # noqa: PLC0415
-    from rich.table import Column, Table  # noqa: PLC0415
-
-    # Fold long cells, because a shortened key looks like another key.
-    drawn = Table(*(Column(title, overflow="fold") for title in columns), box=SIMPLE_HEAD)
-    for row in cells:
-        drawn.add_row(*row)
-    Console(highlight=False, markup=False, emoji=False).print(drawn)
+    click.echo("\n".join([_GAP.join(map(str.ljust, row, widths)).rstrip() for row in texts]))

@@ -49,5 +49,5 @@ def test_shown_json_is_printable_and_equal(value: dict[str, str]) -> None:
 
 
 def test_a_pipe_gets_a_reply_unchanged(capsys: pytest.CaptureFixture[str]) -> None:
-    output.payload("a\x1b[31m\nb")
+    output.payloads(["a\x1b[31m\nb"])
     assert capsys.readouterr().out == "a\x1b[31m\nb\n"

@@ -15,6 +15,7 @@ from typing import Any, Final
 import yaml
 
 from parti_common.text.yaml_aliases import check_aliases
+from parti_common.text.yaml_loader import Loader
 
 __all__ = ["FieldPath", "dump", "load_all"]
 
@@ -35,7 +36,7 @@ _MAY_BE_TYPED: Final = re.compile(rf"[yYnN]|[-+._0-9eE]+|[-+]?0[xXoObB]\w+|{_TYP
 _COMMENT_COLUMNS: Final = 100
 
 
-class _Loader(yaml.SafeLoader):
+class _Loader(Loader):
     """A loader that resolves plain values as kubectl does."""
 
     yaml_implicit_resolvers = {  # noqa: RUF012 - PyYAML's class attribute
@@ -94,7 +95,7 @@ def dump(document: Mapping[str, Any], comments: Mapping[FieldPath, str]) -> str:
     Other characters are escaped, so that no shell's redirection can change them.
     """
     text = yaml.dump(document, Dumper=_Dumper, sort_keys=False, width=sys.maxsize)
-    root, lines = yaml.compose(text, yaml.SafeLoader), text.splitlines()
+    root, lines = yaml.compose(text, Loader), text.splitlines()
     assert root is not None, "the text has a document"
     for path, comment in comments.items():
         at = _line_of(root, path)

@@ -1,6 +1,6 @@
 """Connection limits of the sidecar's APIs.
 
-An SDK application has one gRPC connection for calls, and one or two socket streams per client. The
+An SDK application has one gRPC connection for calls, and up to three socket streams per client. The
 gRPC limit is the higher one, so that excess clients are refused at the stream, which can report a
 reason. gRPC can only close the connection.
 """

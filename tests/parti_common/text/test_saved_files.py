@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import json
 
 import pytest
 
@@ -104,3 +105,10 @@ def test_a_number_with_a_separator_is_rejected(file, number, tmp_path):
     (path := tmp_path / "saved").write_bytes(text.replace("1200", f'"{number}"').encode())
     with pytest.raises((CliError, ConfigError), match=f"whole number.*{number}"):
         read(path)
+
+
+def test_a_manifest_in_json_may_escape_a_character_as_a_surrogate_pair(tmp_path):
+    metadata = {"name": "a", "annotations": {"owner": "\N{ROCKET}"}}
+    manifest = {"kind": "PartiCluster", "metadata": metadata, "spec": {}}
+    (path := tmp_path / "cluster.json").write_text(json.dumps(manifest))
+    assert _read_manifest(path, "a") == manifest

@@ -336,12 +336,34 @@ def test_ports_chosen_by_the_system_do_not_collide() -> None:
     assert contradictions(config) == []
 
 
-def test_only_the_removed_key_that_the_last_operator_writes_is_accepted(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "line",
+    [
+        "peer_stream_address: '[::]:5104'",
+        "app_server: builtin",
+        "peer_server: builtin",
+        "advertise_stream_port: 0",
+    ],
+)
+def test_a_removed_key_that_the_last_release_writes_is_accepted(line, tmp_path):
     file = tmp_path / "settings.yaml"
-    file.write_text("peer_stream_address: '[::]:5104'\n")
+    file.write_text(f"{line}\n")
     assert load(*DATA, "--config", str(file)) == load(*DATA)
-    file.write_text("peer_server: grpcio\n")
-    assert "peer_server is not a setting" in problems(*DATA, "--config", str(file))[0]
+
+
+def test_the_flag_that_the_last_release_needs_on_one_machine_is_accepted():
+    assert load(*DATA, "--peer-stream-address", "127.0.0.1:6104") == load(*DATA)
+
+
+@pytest.mark.parametrize(
+    "line", ["app_server: grpcio", "peer_server: grpcio", "advertise_stream_port: 5104"]
+)
+def test_a_removed_key_that_asks_for_grpcio_is_rejected(line, tmp_path):
+    file = tmp_path / "settings.yaml"
+    file.write_text(f"{line}\n")
+    [problem] = problems(*DATA, "--config", str(file))
+    assert f"{line.partition(':')[0]} is not a setting" in problem
+    assert "remove it" in problem
 
 
 def test_the_chosen_port_is_advertised() -> None:
@@ -359,8 +381,9 @@ def test_all_problems_are_reported_at_once(tmp_path: Path) -> None:
     path = tmp_path / "parti.yaml"
     path.write_text("lease_tll_ms: 5\nzone: [a]\n")
     found = problems("--config", str(path), "--voters-max", "2", PARTI_CAPACITY="many")
+    otherwise = f"Otherwise remove it (from {path})"
     assert found == [
-        f"lease_tll_ms is not a setting; did you mean lease_ttl_ms? (from {path})",
+        f"lease_tll_ms is not a setting; did you mean lease_ttl_ms? {otherwise}",
         "data_dir is required (--data-dir or PARTI_DATA_DIR)",
         f"zone must be text, not ['a'] (from {path})",
         "capacity must be a whole number, not 'many' (from PARTI_CAPACITY)",
