@@ -1026,7 +1026,7 @@ spec:
                     maxLength: 16
                     pattern: ^([0-9]+(ms|s|m|h))+$
                     description: How long a repeated call id gets the first call's answer; not set means
-                      5m.
+                      24h.
                     x-kubernetes-validations:
                     - rule: duration(self) >= duration('1m') && duration(self) <= duration('720h')
                       message: entities.rememberCalls must lie between 1m and 720h
@@ -1300,8 +1300,7 @@ spec:
                     type: string
                     minLength: 1
                     description: 'Image of the sidecar. Not set: the one that the operator was installed
-                      with, so that upgrading the operator upgrades the sidecars. Keep the version in
-                      its tag, also beside a digest: otherwise the pods get no stop hooks.'
+                      with, so that upgrading the operator upgrades the sidecars.'
                   imagePullPolicy:
                     type: string
                     enum:

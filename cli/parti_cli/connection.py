@@ -36,6 +36,8 @@ _OPTIONS = [
     ("grpc.enable_http_proxy", 0),  # never reach cluster addresses through $http_proxy
     ("grpc.use_local_subchannel_pool", 1),  # no back-off inherited from an earlier connection
 ]
+# Without it, most of a stream's cost is that grpcio passes each item from one thread to another.
+_SINGLE_THREADED = ("SingleThreadedUnaryStream", 1)
 _UNSAFE_TO_REPEAT = (
     app_pb2.SendRequest,
     kv_pb2.KvPutRequest,
@@ -66,14 +68,15 @@ class _Connection:
     variable = ""
     default_address = ""
 
-    def __init__(self, address: str, timeout_s: float) -> None:
+    def __init__(self, address: str, timeout_s: float, *, single_threaded: bool = False) -> None:
         self.address = address
+        self._options = [*_OPTIONS, _SINGLE_THREADED] if single_threaded else _OPTIONS
         self._timeout_s = min(timeout_s, _TIMEOUT_S_MAX)
         self.channel = self._open()
 
     def _open(self) -> grpc.Channel:
         # Tracers wrap this function, and the streams of their channels cannot be cancelled.
-        return inspect.unwrap(grpc.insecure_channel)(self.address, options=_OPTIONS)
+        return inspect.unwrap(grpc.insecure_channel)(self.address, options=self._options)
 
     def __enter__(self) -> Self:
         return self
@@ -202,7 +205,7 @@ class AdminConnection(_Connection):
             raise UsageError(str(error), hint=hint) from None
         name = [("grpc.ssl_target_name_override", credentials.cluster)]
         secure_channel = inspect.unwrap(grpc.secure_channel)
-        return secure_channel(self.address, credentials.channel, options=[*_OPTIONS, *name])
+        return secure_channel(self.address, credentials.channel, options=[*self._options, *name])
 
     def _cannot_connect(self, reason: str) -> CannotConnectError:
         if not self._is_listening():
@@ -240,8 +243,9 @@ class AppConnection(_Connection):
     variable = "PARTI_ADDRESS"
     default_address = "127.0.0.1:5100"
 
-    def __init__(self, address: str, timeout_s: float) -> None:
-        super().__init__(address, timeout_s)
+    def __init__(self, address: str, timeout_s: float, *, single_threaded: bool = False) -> None:
+        """Connect. With `single_threaded`, the thread that reads a stream also receives it."""
+        super().__init__(address, timeout_s, single_threaded=single_threaded)
         self.stub = RouterStub(self.channel)  # type: ignore[no-untyped-call]  # generated
         self.kv = KVStub(self.channel)  # type: ignore[no-untyped-call]  # generated
 

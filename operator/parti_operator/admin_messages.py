@@ -188,6 +188,7 @@ def _set_intent(action: SetIntent) -> Message:
         member_id=action.member_id,
         intent=_INTENTS[action.intent],
         expected_config_index=action.expected_config_index,
+        force=True,  # the plan has its own rules, and must also drain a single pod
     )
 
 

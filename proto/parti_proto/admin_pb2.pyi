@@ -225,10 +225,12 @@ class RecentCalls(_message.Message):
     def __init__(self, calls: _Optional[int] = ..., failed_calls: _Optional[int] = ..., failing_keys: _Optional[int] = ..., inconclusive_calls: _Optional[int] = ...) -> None: ...
 
 class Health(_message.Message):
-    __slots__ = ("problems",)
+    __slots__ = ("problems", "handler_errors_per_s")
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    HANDLER_ERRORS_PER_S_FIELD_NUMBER: _ClassVar[int]
     problems: _containers.RepeatedCompositeFieldContainer[Problem]
-    def __init__(self, problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ...) -> None: ...
+    handler_errors_per_s: float
+    def __init__(self, problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., handler_errors_per_s: _Optional[float] = ...) -> None: ...
 
 class Problem(_message.Message):
     __slots__ = ("kind", "text", "peer")
@@ -581,14 +583,16 @@ class SuggestPeerReply(_message.Message):
     def __init__(self) -> None: ...
 
 class SetIntentRequest(_message.Message):
-    __slots__ = ("member_id", "intent", "expected_config_index")
+    __slots__ = ("member_id", "intent", "expected_config_index", "force")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     INTENT_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_CONFIG_INDEX_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     member_id: int
     intent: Intent
     expected_config_index: int
-    def __init__(self, member_id: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., expected_config_index: _Optional[int] = ...) -> None: ...
+    force: bool
+    def __init__(self, member_id: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., expected_config_index: _Optional[int] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class SetIntentReply(_message.Message):
     __slots__ = ()
@@ -605,8 +609,10 @@ class MoveRequest(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., to_member: _Optional[int] = ..., expected_config_index: _Optional[int] = ...) -> None: ...
 
 class MoveReply(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("obstacle",)
+    OBSTACLE_FIELD_NUMBER: _ClassVar[int]
+    obstacle: str
+    def __init__(self, obstacle: _Optional[str] = ...) -> None: ...
 
 class TransferLeaderRequest(_message.Message):
     __slots__ = ("to_member", "expected_config_index")

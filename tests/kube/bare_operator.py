@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from parti_cli.dev.launching import import_path_environment
 from parti_operator.kube.api import KINDS, LEASE, Kind
-from tests.kube.operator_objects import CHART_NAMESPACE, CRD, CRD_S, ROOT
+from tests.kube.operator_objects import CHART_NAMESPACE, ROOT, wait_for_crd
 from tests.kube.testbed.certificates import Certificate
 from tests.kube.testbed.commands import tail, wait_for
 from tests.kube.testbed.control_plane import START_S, ControlPlane
@@ -30,7 +30,7 @@ THE_LEASE = path_of(LEASE, CHART_NAMESPACE, "parti-operator")
 def install(plane: ControlPlane, *namespaces: str) -> None:
     """Apply `install.yaml`, whose Deployment gets no pods, and create the namespaces."""
     plane.kubectl("create", "--filename", str(ROOT / "manifests" / "install.yaml"))
-    plane.kubectl("wait", "--for=condition=Established", f"crd/{CRD}", f"--timeout={CRD_S}s")
+    wait_for_crd(plane.kubectl)
     for name in namespaces:
         plane.call("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
 

@@ -68,6 +68,7 @@ _ORDER = (
     "test_policies.py",
     "test_scaling_bench.py",
     "test_operating.py",
+    "test_live_page.py",
     "test_encryption.py",
     "test_company_ca.py",
     "test_copies.py",

@@ -26,7 +26,7 @@ def crd_served(kubectl: Kubectl) -> Iterator[None]:
     was_there = _exists(kubectl, "crd", CRD)
     if not was_there:
         kubectl("apply", "--server-side", "--filename", str(ROOT / "manifests" / "crd.yaml"))
-        wait_for(lambda: _exists(kubectl, CRD, "--all-namespaces"), CRD_S, "the CRD")
+        wait_for_crd(kubectl)
     try:
         yield
     finally:
@@ -73,6 +73,11 @@ def particluster(namespace: Kubectl, **spec: Any) -> Object:
         "metadata": {"name": "orders", "namespace": namespace.namespace},
         "spec": {"template": TEMPLATE, **spec},
     }
+
+
+def wait_for_crd(kubectl: Kubectl) -> None:
+    """Wait until PartiClusters are served. `kubectl wait` fails on a CRD without conditions."""
+    wait_for(lambda: _exists(kubectl, CRD, "--all-namespaces"), CRD_S, "the CRD")
 
 
 def _exists(kubectl: Kubectl, *what: str) -> bool:

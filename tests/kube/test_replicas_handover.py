@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.kube.operator_objects import ROOT
+from tests.kube.operator_objects import ROOT, wait_for_crd
 from tests.kube.testbed.commands import run
 
 PODS = 12
@@ -15,7 +15,7 @@ PODS = 12
 @pytest.fixture(scope="module")
 def plane(control_plane):
     control_plane.kubectl("create", f"--filename={ROOT / 'manifests/crd.yaml'}")
-    control_plane.kubectl("wait", "--for=condition=Established", "crd/particlusters.parti.dev")
+    wait_for_crd(control_plane.kubectl)
     return control_plane
 
 

@@ -56,7 +56,7 @@ class FakeCluster(admin_pb2_grpc.AdminServicer, app_pb2_grpc.RouterServicer):
                 ready=True,
                 partitions_owned=3 if member != M3 else 1,
                 last_heard_ms=-1 if member == M3 else 5,
-                health=admin_pb2.Health(),
+                health=admin_pb2.Health(handler_errors_per_s=0),
             )
             for member, name in NAMES.items()
         ]
@@ -69,6 +69,7 @@ class FakeCluster(admin_pb2_grpc.AdminServicer, app_pb2_grpc.RouterServicer):
             held_by=[held],
             raised_in_ms=3_570_000,
         )
+        self.move_reply = admin_pb2.MoveReply(obstacle="")
         self.prepare_time_s = 0.0
         self.drained_after = 2  # ListMembers calls until a draining member owns nothing
         self.ends_without = 0  # simulate the sidecar's exit once this member is removed
@@ -161,7 +162,7 @@ class FakeCluster(admin_pb2_grpc.AdminServicer, app_pb2_grpc.RouterServicer):
 
     def Move(self, request: Any, context: Any) -> admin_pb2.MoveReply:  # noqa: N802
         self._answer(request, context)
-        return admin_pb2.MoveReply()
+        return self.move_reply
 
     def TransferLeader(self, request: Any, context: Any) -> admin_pb2.TransferLeaderReply:  # noqa: N802
         self._answer(request, context)

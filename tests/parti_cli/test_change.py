@@ -27,6 +27,14 @@ def test_drain_waits_until_the_member_owns_nothing(run: Run, cluster: FakeCluste
     assert result.stderr.splitlines() == ["m2 owns 3 partitions", "m2 owns 0 partitions"]
 
 
+@pytest.mark.parametrize("command", ["drain", "remove"])
+@pytest.mark.parametrize("flags", [(), ("--force",)])
+def test_a_request_always_says_whether_it_is_forced(run, cluster, command, flags) -> None:
+    assert run(command, "m2", "--no-wait", *flags).exit_code == 0
+    (intent,) = asked(cluster, admin_pb2.SetIntentRequest)
+    assert (intent.HasField("force"), intent.force) == (True, bool(flags))
+
+
 def test_drain_with_no_wait_only_sets_the_intent(run_json: RunJson, cluster: FakeCluster) -> None:
     cluster.drained_after = 1_000
     document = run_json("drain", "m2", "--no-wait")
@@ -95,13 +103,20 @@ def test_move_pins_and_auto_unpins(run_json: RunJson, cluster: FakeCluster) -> N
     assert [(move.partition, move.to_member) for move in moves] == [(5, M3), (5, 0)]
 
 
-def test_move_reports_that_a_target_without_a_worker_must_wait(
-    run: Run, cluster: FakeCluster
+@pytest.mark.parametrize(
+    ("obstacle", "said"),
+    [
+        ("", "partition 5 moves to m2 and stays there\n"),
+        ("has no worker", "is pinned to m2, but m2 has no worker"),
+        (None, "is pinned to m2; `parti explain 5`"),
+    ],
+)
+def test_move_promises_only_what_the_leader_has_confirmed(
+    run: Run, run_json: RunJson, cluster: FakeCluster, obstacle: str | None, said: str
 ) -> None:
-    assert run("move", "5", "m2").stdout == "partition 5 moves to m2 and stays there\n"
-    cluster.members[1].ready = False
-    later = "partition 5 is pinned to m2 and moves once m2 has a worker\n"
-    assert run("move", "5", "m2").stdout == later
+    cluster.move_reply = admin_pb2.MoveReply(obstacle=obstacle)
+    assert said in run("move", "5", "m2").stdout
+    assert run_json("move", "5", "m2")["obstacle"] == obstacle
 
 
 @pytest.mark.parametrize(("arguments", "to"), [((), 0), (("m3",), M3)])

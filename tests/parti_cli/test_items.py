@@ -163,6 +163,7 @@ async def test_failures_name_their_cause(fake: FakeSidecar, tmp_path: Path) -> N
         ("add t", b"", 2, "at least one"),
         ("add a/b x", b"", 2, "not a valid item set name"),
         ("add t x --data {", b"", 2, "--data is not JSON"),
+        (f"add t x --data {'[' * 201}{']' * 201}", b"", 2, "limit is 200 levels"),
         (f"add t -f {tmp_path}", b"", 2, "cannot read"),
         ("add t -f -", b"a\nM\xfcller", 2, "is not in UTF-8"),
         ("add t -f -", b"PK\x03\x04\x9c", 2, "as CSV"),

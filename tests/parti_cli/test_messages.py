@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import json
+import signal
+import subprocess
+import sys
+import threading
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 from click.testing import Result
 
+from parti_cli.dev.launching import import_path_environment
 from parti_proto import app_pb2
-from tests.parti_cli.fakes import M1, M2, NAMES, FakeCluster, state
+from tests.parti_cli.fakes import M1, M2, NAMES, FakeCluster, served, state
 
 Run = Callable[..., Result]
 
@@ -35,6 +40,73 @@ def test_send_prints_the_chunks_of_a_stream_and_then_its_failure(run: Run) -> No
     assert result.stdout.splitlines() == ["first", "ba", "first"]
     assert result.exit_code == 1
     assert "the owner died" in result.stderr
+
+
+def test_chunks_do_not_change_threads(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    threads, parse = [], app_pb2.Chunk.FromString
+
+    def parsed(data: bytes) -> app_pb2.Chunk:
+        threads.append(threading.current_thread())
+        return parse(data)
+
+    monkeypatch.setattr(app_pb2.Chunk, "FromString", parsed)
+    result = run("send", "--key", "k", "--stream", "", "-", "-o", "json", stdin="ä")
+    first, *_ = chunks = [json.loads(line) for line in result.stdout.splitlines()]
+    assert chunks == [{"payload": "first"}, {"payload": ""}, first, {"payload_base64": "pMM="}]
+    assert threads == [threading.current_thread()] * 4
+
+
+class Endless(FakeCluster):
+    """Sends one chunk, and with the payload `more` others, until the call is cancelled."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.ended = threading.Event()
+
+    def Stream(self, request: Any, context: Any) -> Any:  # noqa: N802
+        context.add_callback(self.ended.set)
+        yield app_pb2.Chunk(payload=b"first")
+        while request.payload == b"more":
+            yield app_pb2.Chunk(payload=b"x" * 10_000)
+        self.ended.wait(60)
+
+
+def test_the_timeout_covers_the_whole_stream(run: Run) -> None:
+    with served(Endless()) as address:
+        result = run("send", "--addr", address, "--key", "k", "--stream", "--timeout", "0.1", "one")
+    assert result.exit_code == 1
+    assert "did not answer within 0.1 s (it may have been executed)" in result.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("message", "number", "code"),
+    [("one", signal.SIGINT, 130), ("more", signal.SIGINT, 130), ("more", None, 1)],
+)
+def test_ctrl_c_or_a_closed_pipe_cancels_a_stream(message, number, code) -> None:
+    # A background job ignores SIGINT. `preexec_fn` would fork beside the threads of gRPC's server.
+    main = (
+        "import runpy, signal; signal.signal(signal.SIGINT, signal.default_int_handler);"
+        "runpy.run_module('parti_cli.main', run_name='__main__')"
+    )
+    words = sys.executable, "-c", main, "send", "--key", "k", "--stream", message
+    with (
+        served(sidecar := Endless()) as address,
+        subprocess.Popen(
+            [*words, "--addr", address, "--timeout", "60"],
+            env=import_path_environment(),
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+        ) as process,
+    ):
+        assert process.stdout.readline() == b"first\n"  # while the stream is still open
+        if number is None:
+            process.stdout.close()
+        else:
+            process.send_signal(number)
+        _, errors = process.communicate(timeout=30)
+        assert (process.returncode, b"Traceback" in errors) == (code, False)
+        assert sidecar.ended.wait(30)
 
 
 def test_key_and_message_may_be_any_bytes(run: Run, cluster: FakeCluster) -> None:

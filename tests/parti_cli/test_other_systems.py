@@ -22,6 +22,7 @@ from parti_sidecar.storage.files import sync_data
 
 _MACOS = """
 import asyncio, os, select, socket, sys, sysconfig, time
+import urllib.request  # on macOS, it would import a module that this build of Python lacks
 sysconfig.get_config_vars()
 del os.fdatasync, os.posix_fadvise, select.POLLRDHUP, time.CLOCK_BOOTTIME
 del socket.TCP_USER_TIMEOUT, socket.TCP_QUICKACK, socket.TCP_KEEPIDLE

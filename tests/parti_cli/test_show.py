@@ -7,6 +7,7 @@ from typing import Any
 
 from click.testing import Result
 
+from parti_common.text.problems import unanswered
 from tests.parti_cli.fakes import M1, M2, M3, FakeCluster
 
 Run = Callable[..., Result]
@@ -87,6 +88,13 @@ def test_members_shows_unknown_readiness_if_the_leader_has_no_report(
     assert run("members").stdout.splitlines()[2].split()[3] == "unknown"
 
 
+def test_members_does_not_call_a_silent_member_ready(run: Run, cluster: FakeCluster) -> None:
+    cluster.members[1].health.CopyFrom(unanswered("m1"))
+    listed = run("members")
+    assert "no answer" in listed.stdout.splitlines()[2]
+    assert "older" not in listed.stderr
+
+
 def test_members_names_an_application_that_fails_to_accept_partitions(
     run: Run, cluster: FakeCluster
 ) -> None:
@@ -158,3 +166,5 @@ def test_the_problems_of_an_older_member_are_unknown(
     cluster.members[1].ClearField("health")
     assert [row["problems"] for row in run_json("members")] == [[], None, []]
     assert run("members").stderr.startswith("m2: problems unknown")
+    cluster.members[1].health.SetInParent()
+    assert run("members").stderr.startswith("m2: handler errors unknown")

@@ -281,7 +281,7 @@ def _policy() -> Policy:
         (
             SetIntent(9, Intent.REMOVE, expected_config_index=55),
             admin_pb2.SetIntentRequest(
-                member_id=9, intent=admin_pb2.INTENT_REMOVE, expected_config_index=55
+                member_id=9, intent=admin_pb2.INTENT_REMOVE, expected_config_index=55, force=True
             ),
         ),
         (

@@ -192,6 +192,21 @@ def test_an_unencoded_key_in_the_url_is_refused_with_the_cause(key: str) -> None
 
 
 @pytest.mark.parametrize(
+    ("lines", "remedy"),
+    [
+        (b"A: b\r\n c\r\n", b"on one line"),
+        (b"Content-Length: 0\r\nContent-Length: 0\r\n", b"one Content-Length"),
+        (b"Content-Length: 0\r\nTransfer-Encoding: chunked\r\n", b"not both"),
+    ],
+)
+def test_an_ambiguous_request_is_refused_with_the_remedy(lines: bytes, remedy: bytes) -> None:
+    reader = RequestReader("", 1)
+    reader.feed(POST + lines + b"\r\n")
+    assert reader.refusal is not None
+    assert remedy in reader.refusal.body
+
+
+@pytest.mark.parametrize(
     ("target", "expected"),
     [
         ("http://localhost:1/v1/kv/a?b=c", ("localhost:1", "/v1/kv/a", "b=c")),

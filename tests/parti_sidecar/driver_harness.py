@@ -155,6 +155,19 @@ class DriverHarness:
             await until(lambda: not self.runs[MemberId(joiner)].driver.why_not_ready())  # noqa: B023
         return first
 
+    async def three_voters(self) -> None:
+        """Wait until every running member has applied the final configuration of three voters.
+
+        The leader lists them already in the joint configuration. A member that is cut off then
+        can lose an election that a test expects it to win.
+        """
+
+        def is_final(run: Run) -> bool:
+            conf = run.member.replica.conf_state
+            return len(conf.voters) == 3 and not conf.voters_outgoing
+
+        await until(lambda: all(map(is_final, self.runs.values())))
+
     async def stop(self, member: int) -> None:
         run = self.runs.pop(MemberId(member))
         del self.running[run.driver.me]

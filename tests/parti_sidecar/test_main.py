@@ -168,13 +168,15 @@ def test_a_directory_that_cannot_be_made_is_refused(tmp_path: Path) -> None:
 
 # Root may write anywhere. It loads the modules first, because another user may be unable to.
 WITHOUT_ROOT = """
-import os, sys
+import argparse, os, sys
 import parti_sidecar.tls.reloading
 from parti_sidecar.process import open_data_dir, volume
 from parti_sidecar import main
 
 if os.getuid() == 0:
+    # Import all that the start needs, because the interpreter may be installed below /root.
     main.unmet_prerequisite()
+    argparse.ArgumentParser()
     os.setuid(65532)
 sys.exit(main.start(sys.argv[1:], os.environ))
 """

@@ -18,6 +18,7 @@ from parti_cli.params.members import find_member, format_id, list_members, named
 from parti_cli.params.numbers import Seconds
 from parti_cli.params.options import PARTITION, Settings, admin_options
 from parti_cli.progress import countdown
+from parti_common.text.pins import move_text
 from parti_proto import admin_pb2
 
 __all__ = ["cordon", "drain", "move", "remove", "transfer_leader", "uncordon"]
@@ -25,6 +26,9 @@ __all__ = ["cordon", "drain", "move", "remove", "transfer_leader", "uncordon"]
 _POLL_S = 0.2
 _WAIT_TIMEOUT_S = 120.0
 _AUTOMATIC = "auto"
+_force_option = click.option(
+    "--force", is_flag=True, help="Even if no other member can serve; all calls then fail."
+)
 
 
 def wait_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -46,17 +50,22 @@ def wait_options(command: Callable[..., None]) -> Callable[..., None]:
 
 @click.command()
 @click.argument("member")
+@_force_option
 @wait_options
 @admin_options
-def drain(settings: Settings, member: str, *, no_wait: bool, wait_timeout_s: float) -> None:
+def drain(
+    settings: Settings, member: str, *, force: bool, no_wait: bool, wait_timeout_s: float
+) -> None:
     """Hand over all partitions of MEMBER and wait until it owns none.
 
-    It receives none until `parti uncordon MEMBER`.
+    It receives none until `parti uncordon MEMBER`. The last member that can serve partitions
+    needs --force.
+
     JSON: {member_id, name, intent, partitions_owned}.
     """
     with settings.admin() as admin:
         found = find_member(admin, member)
-        _set_intent(admin, found, admin_pb2.INTENT_DRAIN)
+        _set_intent(admin, found, admin_pb2.INTENT_DRAIN, force=force)
         owned = found.partitions_owned
         if not no_wait:
             _wait_until_empty(admin, found, wait_timeout_s)
@@ -67,9 +76,12 @@ def drain(settings: Settings, member: str, *, no_wait: bool, wait_timeout_s: flo
 
 @click.command()
 @click.argument("member")
+@_force_option
 @wait_options
 @admin_options
-def remove(settings: Settings, member: str, *, no_wait: bool, wait_timeout_s: float) -> None:
+def remove(
+    settings: Settings, member: str, *, force: bool, no_wait: bool, wait_timeout_s: float
+) -> None:
     """Drain MEMBER, remove it from the cluster and wait until it is gone.
 
     A dead member can be removed too. A running sidecar exits once it is removed; if that is the
@@ -81,7 +93,7 @@ def remove(settings: Settings, member: str, *, no_wait: bool, wait_timeout_s: fl
     with settings.admin() as admin:
         found = find_member(admin, member)
         asked_id = admin.call(admin.stub.GetStatus, admin_pb2.GetStatusRequest()).member_id
-        _set_intent(admin, found, admin_pb2.INTENT_REMOVE)
+        _set_intent(admin, found, admin_pb2.INTENT_REMOVE, force=force)
         if not no_wait:
             text = _wait_until_left(admin, found, asked_id, wait_timeout_s)
     _report(settings, found, "remove", text)
@@ -122,29 +134,29 @@ def uncordon(settings: Settings, member: str) -> None:
 def move(settings: Settings, partition: int, target: str) -> None:
     """Move PARTITION to a member and keep it there, or return it to placement with `auto`.
 
-    The command does not wait for the move: see `parti explain PARTITION`.
-    JSON: {partition, pinned_to, pinned_to_name}.
+    The command does not wait for the move: see `parti explain PARTITION`. If the member cannot
+    take the partition now, the command says why, and the pin applies once it can.
+
+    JSON: {partition, pinned_to, pinned_to_name, obstacle}; obstacle is that reason, an empty string
+    if there is none, and null if it is unknown or the pin was removed.
     """
     with settings.admin() as admin:
         found = None if target == _AUTOMATIC else find_member(admin, target)
         member_id = found.member_id if found is not None else 0
         request = admin_pb2.MoveRequest(partition=partition, to_member=member_id)
-        admin.call(admin.stub.Move, request)
+        reply = admin.call(admin.stub.Move, request)
+    name = found.name if found is not None else None
     if settings.as_json:
         output.document(
             {
                 "partition": partition,
                 "pinned_to": format_id(found.member_id) if found is not None else None,
-                "pinned_to_name": found.name if found is not None else None,
+                "pinned_to_name": name,
+                "obstacle": reply.obstacle if reply.HasField("obstacle") else None,
             }
         )
-    elif found is None:
-        output.echo(f"partition {partition} is placed automatically again")
-    elif found.ready:
-        output.echo(f"partition {partition} moves to {found.name} and stays there")
     else:
-        text = f"is pinned to {found.name} and moves once {found.name} has a worker"
-        output.echo(f"partition {partition} {text}")
+        output.echo(move_text(partition, name, reply))
 
 
 @click.command("transfer-leader")
@@ -166,8 +178,14 @@ def transfer_leader(settings: Settings, member: str | None) -> None:
         output.echo(f"{named(leader, names)} is the leader")
 
 
-def _set_intent(admin: AdminConnection, found: admin_pb2.Member, intent: admin_pb2.Intent) -> None:
-    request = admin_pb2.SetIntentRequest(member_id=found.member_id, intent=intent)
+def _set_intent(
+    admin: AdminConnection,
+    found: admin_pb2.Member,
+    intent: admin_pb2.Intent,
+    *,
+    force: bool = False,
+) -> None:
+    request = admin_pb2.SetIntentRequest(member_id=found.member_id, intent=intent, force=force)
     admin.call(admin.stub.SetIntent, request)
 
 

@@ -32,7 +32,7 @@ from parti_common.extras import extra_missing, missing_packages
 
 __all__ = ["dev"]
 
-_LOG_LINES = 20
+_LOG_LINES = 100  # Python follows the traceback of a crash with over 30 lines of C frames
 
 _part_option = click.option(
     "--only",

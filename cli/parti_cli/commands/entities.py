@@ -17,9 +17,10 @@ from msgspec import Raw
 
 from parti_cli import output
 from parti_cli.connection import AppConnection
-from parti_cli.entities.calls import RefusedError, ask, inspect, json_text, signature
+from parti_cli.entities.calls import RefusedError, ask, inspect, signature
 from parti_cli.entities.conversion import Conversion
 from parti_cli.errors import CliError, UsageError
+from parti_cli.output import json_text
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, app_options
 from parti_cli.termination import raise_on_termination

@@ -44,7 +44,7 @@ def send(
     instead if it is not UTF-8; with --stream, only the payload of each chunk.
     """
     target = _target(key, partition)
-    with settings.app() as app:
+    with settings.app(single_threaded=stream) as app:
         for position, message in enumerate(messages):
             payload = sys.stdin.buffer.read() if message == _STDIN else as_bytes(message)
             request = app_pb2.SendRequest(payload=payload, idempotent=idempotent, **target)
@@ -67,13 +67,12 @@ def _payload_field(payload: bytes) -> dict[str, str]:
 
 
 def _print_chunks(settings: Settings, chunks: Iterable[app_pb2.Chunk]) -> None:
-    for chunk in chunks:
-        field = _payload_field(chunk.payload)
-        if settings.as_json:
+    fields = (_payload_field(chunk.payload) for chunk in chunks)
+    if settings.as_json:
+        for field in fields:
             output.line(field)
-        else:
-            output.payload(next(iter(field.values())))
-        sys.stdout.flush()
+    else:
+        output.payloads(text for field in fields for text in field.values())
 
 
 def _print_reply(settings: Settings, reply: app_pb2.SendReply) -> None:
@@ -82,7 +81,7 @@ def _print_reply(settings: Settings, reply: app_pb2.SendReply) -> None:
         output.line({"partition": reply.partition, "epoch": reply.epoch, **text})
     else:
         (shown,) = text.values()
-        output.payload(f"partition {reply.partition}, epoch {reply.epoch}: {shown}")
+        output.payloads([f"partition {reply.partition}, epoch {reply.epoch}: {shown}"])
 
 
 @click.command()

@@ -13,7 +13,7 @@ from parti_cli.connection import AdminConnection
 from parti_cli.params.members import format_id, list_members, named
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import PARTITION, Settings, admin_options
-from parti_common.text.problems import ProblemKind, problem_lines, unreported_line
+from parti_common.text.problems import ProblemKind, has_problem, problem_lines, unreported_lines
 from parti_proto import admin_pb2, app_pb2
 
 __all__ = ["explain", "members", "partitions", "phase_name", "ping", "plan", "stats"]
@@ -79,7 +79,7 @@ def stats(settings: Settings) -> None:
 
 
 def _note_unreported(all_members: list[admin_pb2.Member]) -> None:
-    if text := unreported_line(all_members):
+    for text in unreported_lines(all_members):
         output.note(text)
 
 
@@ -205,13 +205,15 @@ def _member_json(item: admin_pb2.Member) -> dict[str, object]:
 
 
 def _readiness(item: admin_pb2.Member) -> str:
-    if any(each.kind == ProblemKind.NO_LEASE for each in item.health.problems) and item.session:
-        return "no lease"
+    # The leader's word on such a member is out of date.
+    for kind in (ProblemKind.NO_ANSWER, ProblemKind.NO_LEASE):
+        if item.session and has_problem(item, kind):
+            return kind.value
     if item.ready:
         return "yes"
     if not item.session:
         return "no session"
-    if any(each.kind == ProblemKind.UNHEALTHY for each in item.health.problems):
+    if has_problem(item, ProblemKind.UNHEALTHY):
         return "unhealthy"
     # Only the leader receives worker reports, so other members cannot tell why a member is unready.
     return "no worker" if item.last_heard_ms >= 0 else "unknown"

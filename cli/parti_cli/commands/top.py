@@ -11,6 +11,7 @@ from parti_cli.connection import AdminConnection
 from parti_cli.params.members import format_id
 from parti_cli.params.numbers import Whole
 from parti_cli.params.options import Settings, admin_options
+from parti_common.text.problems import handler_errors, problem_lines, unreported_lines
 from parti_common.text.traffic import UNKNOWN, key_text, latency_text, rate_text
 from parti_proto import admin_pb2
 
@@ -19,7 +20,8 @@ __all__ = ["top"]
 # Wait just over a second between queries, because members measure traffic in whole seconds.
 _EVERY_S = 1.1
 _WAITS_MAX = 3
-_COLUMNS = ("sent/s", "delivered/s", "errors/s", "p50", "p99", "parked")
+_COLUMNS = ("sent/s", "delivered/s", "p50", "p99", "parked", "other errors/s")
+_HANDLER_FAILED = "HANDLER_FAILED"
 
 
 @click.command()
@@ -36,8 +38,11 @@ def top(settings: Settings, *, count: int, watch: bool, no_keys: bool) -> None:
     second at one member, latency and the two lists come from samples. A last list names the
     keys whose messages are shed under overload, or whose handler is stuck.
 
-    JSON: {total, members: [{member_id, name, traffic}], partitions, keys, slow}; `traffic` is null
-    for a member that gave no figures.
+    Handler errors count at the member whose application failed, whichever member sent the message.
+    Most others, such as timeouts, count at the sender. The members' problems follow the lists.
+
+    JSON: {total, members: [{member_id, name, traffic, handler_errors_per_s}], partitions, keys,
+    slow, problems}; a member's figures are null if it gave none.
     """
     request = admin_pb2.GetTrafficRequest(keys=not no_keys)
     with settings.admin() as admin:
@@ -71,8 +76,14 @@ def _show(reply: admin_pb2.GetTrafficReply, *, clear: bool) -> None:
     if clear:
         click.clear()
     total = reply.total
-    rows = [(each.name, *_cells(each.traffic)) for each in reply.members]
-    output.table(("member", *_COLUMNS), [*rows, ("(all)", *_cells(total))])
+    rows = [
+        (one.name, *_cells(one.traffic), rate_text(handler_errors(one))) for one in reply.members
+    ]
+    known = [rate for rate in map(handler_errors, reply.members) if rate is not None]
+    # The senders also see the errors of a member that does not count its own.
+    errors = max(sum(known), total.failed_per_s.get(_HANDLER_FAILED, 0))
+    rows.append(("(all)", *_cells(total), rate_text(errors if total.measured_ms else None)))
+    output.table(("member", *_COLUMNS, "handler errors/s"), rows)
     columns = ("partition", "sent/s", "owner", "most from")
     if total.top_partitions:
         output.echo()
@@ -87,14 +98,22 @@ def _show(reply: admin_pb2.GetTrafficReply, *, clear: bool) -> None:
     silent = ", ".join(each.name for each in reply.members if not each.traffic.measured_ms)
     if silent:
         output.note(f"The totals omit {silent} (unreachable, or an older version).")
+    for text in (*problem_lines(reply.members), *unreported_lines(reply.members)):
+        output.note(text)
 
 
 def _cells(traffic: admin_pb2.Traffic) -> list[object]:
     if not traffic.measured_ms:
         return [UNKNOWN] * len(_COLUMNS)
-    rates = (traffic.sent_per_s, traffic.delivered_per_s, sum(traffic.failed_per_s.values()))
+    rates = (traffic.sent_per_s, traffic.delivered_per_s)
     latencies = (traffic.p50_us, traffic.p99_us)
-    return [*map(rate_text, rates), *map(latency_text, latencies), traffic.parked]
+    others = sum(rate for name, rate in traffic.failed_per_s.items() if name != _HANDLER_FAILED)
+    return [
+        *map(rate_text, rates),
+        *map(latency_text, latencies),
+        traffic.parked,
+        rate_text(others),
+    ]
 
 
 def _entry(entry: admin_pb2.TopEntry) -> tuple[object, ...]:
@@ -116,6 +135,7 @@ def _document(reply: admin_pb2.GetTrafficReply) -> dict[str, object]:
                 "member_id": format_id(one.member_id),
                 "name": one.name,
                 "traffic": _figures(one.traffic),
+                "handler_errors_per_s": handler_errors(one),
             }
             for one in reply.members
         ],
@@ -134,6 +154,7 @@ def _document(reply: admin_pb2.GetTrafficReply) -> dict[str, object]:
             }
             for each in reply.total.slow
         ],
+        "problems": problem_lines(reply.members),
     }
 
 

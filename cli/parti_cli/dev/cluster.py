@@ -282,7 +282,7 @@ class DevCluster:
         found = self._reported(helper, name)
         if found is not None:
             request = admin_pb2.SetIntentRequest(
-                member_id=found.member_id, intent=admin_pb2.INTENT_REMOVE
+                member_id=found.member_id, intent=admin_pb2.INTENT_REMOVE, force=True
             )
             with self.admin(helper) as admin:
                 admin.call(admin.stub.SetIntent, request)

@@ -11,14 +11,14 @@ import msgspec
 
 from parti_cli.connection import AppConnection
 from parti_cli.errors import CliError
+from parti_cli.output import json_text
 from parti_cli.params.options import Settings
 from parti_common.entities.attempts import Attempts, Failure, failure_in
 from parti_common.formats.entity_calls import REPAIR_PREFIX, ROUTE_HEADER
-from parti_common.text.escapes import visible_json
 from parti_proto import app_pb2
 from parti_proto.errors_pb2 import EXECUTED_NO, REASON_INVALID_ARGUMENT
 
-__all__ = ["RefusedError", "ask", "inspect", "json_text", "signature"]
+__all__ = ["RefusedError", "ask", "inspect", "signature"]
 
 _NO_ENTITIES = "Do the workers of this cluster serve entities?"
 # How workers refuse an inspection or a repair that their release does not have.
@@ -93,8 +93,3 @@ def signature(name: str, args: Sequence[object], kwargs: dict[str, object]) -> s
     """Return a call as Python would write it, with its arguments in JSON."""
     named = (f"{key}={json_text(value)}" for key, value in kwargs.items())
     return f"{name}({', '.join([*map(json_text, args), *named])})"
-
-
-def json_text(value: object) -> str:
-    """Return a value as JSON on one line, without characters that a terminal would act on."""
-    return visible_json(json.dumps(value, ensure_ascii=False))

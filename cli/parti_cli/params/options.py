@@ -55,9 +55,9 @@ class Settings:
         """Connect to the admin API; a `timeout_s` of 0 means the value of --timeout."""
         return AdminConnection(self.address, timeout_s or self.timeout_s, self.tls_dir)
 
-    def app(self) -> AppConnection:
+    def app(self, *, single_threaded: bool = False) -> AppConnection:
         """Connect to the app API."""
-        return AppConnection(self.address, self.timeout_s)
+        return AppConnection(self.address, self.timeout_s, single_threaded=single_threaded)
 
 
 def admin_options(command: _Command) -> _Command:

@@ -1,8 +1,8 @@
-"""Format the problems that members report, for the live page, `parti members` and `parti stats`."""
+"""Format the problems that members report, for the live page and the commands."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Final
 
@@ -23,13 +23,34 @@ class ProblemKind(StrEnum):
     CPU = "lacks CPU"
     NO_LEADER = "no leader"
     NO_LEASE = "no lease"
+    NO_OWNER = "no owner"
     NO_WORKER = "no worker"
     UNHEALTHY = "unhealthy"
     DATABASE = "database fails"
+    CALLS = "calls fail"
     LINK = "link fails"
     FEED = "feed stalled"
     REMINDERS = "reminders fail"
     STUCK = "handler stuck"
+
+
+Reporter = admin_pb2.Member | admin_pb2.MemberTraffic
+
+
+def has_problem(member: Reporter, kind: ProblemKind) -> bool:
+    """Return whether the member reports a problem of this kind."""
+    return any(each.kind == kind for each in member.health.problems)
+
+
+def handler_errors(member: Reporter) -> float | None:
+    """Return the errors per second of the member's application; None if they are unknown."""
+    health = member.health
+    return health.handler_errors_per_s if health.HasField("handler_errors_per_s") else None
+
+
+def is_healthy(member: Reporter) -> bool:
+    """Return whether the member has checked for every kind of problem, and found none."""
+    return handler_errors(member) is not None and not member.health.problems
 
 
 def unanswered(asker: str) -> admin_pb2.Health:
@@ -43,7 +64,7 @@ def link_text(peer: str, failure: str) -> str:
     return f"the link to {peer} {failure}"
 
 
-def problem_lines(members: Iterable[admin_pb2.Member | admin_pb2.MemberTraffic]) -> list[str]:
+def problem_lines(members: Iterable[Reporter]) -> list[str]:
     """Return a line for each distinct problem that names its members, gravest kinds first."""
     names: dict[tuple[int, str], list[str]] = {}
     ranks = {kind.value: rank for rank, kind in enumerate(ProblemKind)}
@@ -54,10 +75,20 @@ def problem_lines(members: Iterable[admin_pb2.Member | admin_pb2.MemberTraffic])
     return [f"{_listed(of)}: {text}" for (_, text), of in sorted(names.items())]
 
 
-def unreported_line(members: Iterable[admin_pb2.Member | admin_pb2.MemberTraffic]) -> str:
-    """Return a line that names the members whose problems are unknown, or "" if there are none."""
-    names = [member.name for member in members if not member.HasField("health")]
-    return f"{_listed(names)}: problems unknown (an older version, or not asked)" if names else ""
+def unreported_lines(members: Sequence[Reporter]) -> list[str]:
+    """Return the lines that name the members whose problems are wholly or partly unknown."""
+    unasked = [member.name for member in members if not member.HasField("health")]
+    older = [
+        member.name
+        for member in members
+        if member.HasField("health") and handler_errors(member) is None
+        if not has_problem(member, ProblemKind.NO_ANSWER)
+    ]
+    texts = {
+        "problems unknown (not asked)": unasked,
+        "handler errors unknown (an older version)": older,
+    }
+    return [f"{_listed(names)}: {text}" for text, names in texts.items() if names]
 
 
 def _listed(names: list[str]) -> str:

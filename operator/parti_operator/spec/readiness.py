@@ -57,5 +57,5 @@ def _server_without_health_check(cluster: ClusterSpec) -> Mapping[str, Any]:
     given = {row.get("name") for row in cluster.sidecar.env} | dict(cluster.settings).keys()
     if cluster.server is None or cluster.entities is not None or given & _HEALTH_VARIABLES:
         return {}
-    containers = cluster.template["spec"]["containers"]
+    containers: list[Mapping[str, Any]] = cluster.template["spec"]["containers"]
     return next(each for each in containers if each["name"] == cluster.server.container)

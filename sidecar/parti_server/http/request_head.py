@@ -62,13 +62,13 @@ def body_length(fields: dict[str, str]) -> int:
     """Return the body's length in bytes, or CHUNKED. Raises MalformedError."""
     length = fields.get("content-length", "0")
     if not length.isdecimal() or len(length) > _LENGTH_DIGITS_MAX:
-        raise MalformedError
+        raise MalformedError(advice="send one Content-Length, as a decimal number")
     if "transfer-encoding" not in fields:
         return int(length)
     if fields["transfer-encoding"].lower() != "chunked":
         raise MalformedError(HTTPStatus.NOT_IMPLEMENTED)
     if "content-length" in fields:
-        raise MalformedError
+        raise MalformedError(advice="send either a Content-Length or chunks, not both")
     return CHUNKED
 
 
@@ -96,5 +96,5 @@ def _fields(text: str, single: str = "") -> dict[str, str]:
 def _field(line: str) -> tuple[str, str]:
     match = _FIELD.fullmatch(line)
     if match is None:
-        raise MalformedError
+        raise MalformedError(advice="send each header on one line, as `Name: value`")
     return match[1].lower(), match[2].strip(" \t")

@@ -10,7 +10,7 @@ from ipaddress import ip_address
 
 import msgspec
 
-from parti_http1.dialling import Endpoint
+from parti_http1_client.dialling import Endpoint
 from parti_server.settings.kinds import BadValueError, SocketPath, host_and_port
 
 MESSAGES_PATH = "/messages"

@@ -32,6 +32,7 @@ from parti_shard.leader.proposals import GRANTS_AT_ONCE, Proposals, cost, entrie
 from parti_shard.leader.standings import Standings
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, may_be_urgent
+from parti_shard.placement.failing_workers import Judged
 from parti_shard.placement.item_weights import ItemWeights
 from parti_shard.placement.planning import Plan, PlanInputs, PlannedMove, make_plan, may_split
 from parti_shard.protocol.member_frames import Renew, RenewRefusal
@@ -216,6 +217,10 @@ class Coordinator:
         if self._table.policy.rebalance:
             return []
         return self._make_plan(respect_cooldown=False).improving
+
+    def judge_now(self) -> Judged:
+        """Return each member's standing with its reason, including the changes since the tick."""
+        return self._members.judge_all()
 
     def standing(self, member: MemberId) -> tuple[Standing, str] | None:
         """Return a member's placement standing and the reason; None on a follower."""

@@ -11,6 +11,7 @@ from parti_shard.placement.eligibility import Standing
 from parti_shard.state_machine.commands import Announce, Grant, Release, Revoke
 from parti_shard.state_machine.table import Phase, Table
 
+WITHOUT_LEADER = "The leader cannot be reached; this answer comes from the queried member's table."
 _COMMANDS: dict[type, str] = {
     Grant: "A grant",
     Revoke: "A revoke",

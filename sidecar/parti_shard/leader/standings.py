@@ -65,7 +65,7 @@ class Standings:
         members = self._table.members
         self.reports = {m: report for m, report in self.reports.items() if m in members}
         self.failed = {member: self.failed[member] for member in self.reports}
-        judged = self._judge_all()
+        judged = self.judge_all()
         self.crashed = {member for member in members if self._has_crashed(member, judged)}
         failed_by_member = {member: report.not_taken for member, report in self.reports.items()}
         self.failing_everywhere.follow(failed_everywhere(judged, failed_by_member), now_ms)
@@ -81,7 +81,7 @@ class Standings:
         """Assert that the standings follow from the reports. Valid if none awaits `reevaluate`."""
         failed_by_member = {member: report.not_taken for member, report in self.reports.items()}
         everywhere = self.failing_everywhere.partitions
-        judged = cordon_failing(self._judge_all(), failed_by_member, everywhere)
+        judged = cordon_failing(self.judge_all(), failed_by_member, everywhere)
         for member, (standing, _) in judged.items():
             # A deaf session is stopped without a new judgement; its expiry brings one.
             stopped = self._keeper.is_stopped(self._table.members[member].session)
@@ -96,7 +96,8 @@ class Standings:
         is_out = judged[member][0] in (Standing.KEEPS, Standing.SHEDS)
         return member in self.crashed or (is_out and member in self._table.owner)
 
-    def _judge_all(self) -> Judged:
+    def judge_all(self) -> Judged:
+        """Return what the table and the reports say of each member now, without changing `of`."""
         return {
             member: judge(
                 record, self.reports.get(member), stopped=self._keeper.is_stopped(record.session)

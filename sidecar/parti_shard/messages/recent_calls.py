@@ -87,6 +87,13 @@ class RecentCalls:
         others = sum(each.failed + each.inconclusive for each in seconds)
         return sum(each.calls for each in seconds) > 2 * others
 
+    def in_last(self, seconds: int, now_ms: int) -> tuple[int, int, int]:
+        """Return the calls of the last whole seconds: all, the failed and the inconclusive ones."""
+        now_s = now_ms // 1000
+        found = [each for each in self._seconds if now_s - seconds <= each.at_s < now_s]
+        failed = sum(each.failed for each in found)
+        return sum(each.calls for each in found), failed, sum(each.inconclusive for each in found)
+
     def inconclusive(self) -> int:
         """Return the number of inconclusive calls in the window."""
         after_s = self._newest.at_s - WINDOW_S

@@ -82,6 +82,13 @@ def receivers(standings: Mapping[MemberId, Standing]) -> frozenset[MemberId]:
     return frozenset(m for m, standing in standings.items() if standing is Standing.CORDONED)
 
 
+def is_last_to_serve(member: MemberId, standings: Mapping[MemberId, Standing]) -> bool:
+    """Return whether the member may be able to own partitions, while no other is known to be."""
+    able = (Standing.RECEIVES, Standing.CORDONED)
+    has_successor = any(each in able for other, each in standings.items() if other != member)
+    return standings.get(member) in (*able, Standing.UNHEARD) and not has_successor
+
+
 def may_be_urgent(table: TableState, standings: Mapping[MemberId, Standing]) -> bool:
     """Return whether a plan could contain a manual move, drain, return or split, cheaply."""
     if table.policy.rebalance and not receivers(standings).isdisjoint(table.former.values()):

@@ -41,6 +41,16 @@ def target_partition(request: object, table: Table) -> PartitionId:
     return table.partition_of(request.key)
 
 
+def located(request: app_pb2.LocateRequest, table: Table) -> app_pb2.LocateReply:
+    """Return the current owner of a partition or key. Raises PartiError."""
+    state = partition_state(table, target_partition(request, table))
+    return app_pb2.LocateReply(
+        partition=state,
+        owner_name=member_name(table, table.owner[state.partition]),
+        table_index=table.applied_index,
+    )
+
+
 def checked_partition(partition: int, table: Table) -> PartitionId:
     """Return the partition id. Raises PartiError if it does not exist."""
     if partition >= table.partitions:

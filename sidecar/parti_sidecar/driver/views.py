@@ -7,7 +7,8 @@ from parti_shard.member.member import Member
 from parti_shard.placement.eligibility import Standing
 from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Phase
-from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
+from parti_sidecar.app_api.table_messages import member_name
+from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow, PinRow
 from parti_sidecar.metrics.exposition import MemberReading, StoreReading
 from parti_sidecar.metrics.feeds import feeds_of
 from parti_sidecar.metrics.items import items_by_set, unserved_items
@@ -34,6 +35,10 @@ def cluster_page(member: Member | None, name: str, state: str, now_ms: int) -> C
         partitions_free=table.count_free(),
         partitions_revoking=table.phase.count(Phase.REVOKING) + len(table.announced),
         members=tuple(_row(member, each, record) for each, record in table.members.items()),
+        pins=tuple(
+            PinRow(partition, member_name(table, each), member_name(table, table.owner[partition]))
+            for partition, each in table.pins.items()
+        ),
     )
 
 

@@ -22,6 +22,7 @@ def description() -> bytes:
     """Return the OpenAPI description as JSON."""
     import yaml  # noqa: PLC0415 - most sidecars never need it
 
-    document = yaml.safe_load(files(__package__).joinpath("openapi.yaml").read_text("utf-8"))
+    text = files(__package__).joinpath("openapi.yaml").read_text("utf-8")
+    document = yaml.load(text, yaml.CSafeLoader)
     document["info"]["version"] = VERSION
     return json.dumps(document).encode()

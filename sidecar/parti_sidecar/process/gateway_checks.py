@@ -7,13 +7,13 @@ a whole cluster, so its pods are not checked again: a new pod of a running clust
 from __future__ import annotations
 
 import logging
-import re
 from typing import Final
 
 from parti_common.formats.gateway_routes import routes_from_json
 from parti_common.formats.route_changes import key_change
 from parti_common.logs import event
 from parti_sidecar.config.settings import SidecarConfig
+from parti_sidecar.config.sources import is_operators_pod
 from parti_sidecar.storage.data_dir import ROUTES_NAME
 from parti_sidecar.storage.files import os_errors, write_synced
 
@@ -22,7 +22,6 @@ _STALE: Final = (
     "gateway_partitions_path, or set gateway_no_stale_state if the server keeps no state that can "
     "go stale"
 )
-_OPERATORS_POD: Final = re.compile(r"([^.]+)-\d+\.\1-peers\.[^.]+\.svc[.:]")
 
 _log = logging.getLogger(__name__)
 
@@ -32,7 +31,7 @@ def gateway_refusal(config: SidecarConfig, *, is_member: bool) -> str:
 
     A sidecar that already is a member only warns of stale state, so that a cluster can be upgraded.
     """
-    if not config.gateway_routes or _OPERATORS_POD.match(config.advertise_address):
+    if not config.gateway_routes or is_operators_pod(config.advertise_address):
         return ""
     hooks = config.gateway_evict_path or config.gateway_partitions_path
     if config.gateway_server_url and not (hooks or config.gateway_no_stale_state):

@@ -1,7 +1,7 @@
-"""Lists what is wrong at this member, for the live page, `parti members` and `parti stats`.
+"""Lists what is wrong at this member, for the live page, `parti members`, `stats` and `top`.
 
-Each problem has a metric and an alert that read the same state. The role `reader` sees these texts,
-so they name members, kinds and feeds, but quote no key or record.
+Each problem also has a metric and an alert. The role `reader` sees these texts, so they name
+members, kinds and feeds, but quote no key or record.
 """
 
 from __future__ import annotations
@@ -14,22 +14,57 @@ from parti_common.text.problems import CPU_SHORTAGE, ProblemKind, link_text
 from parti_proto import admin_pb2
 from parti_shard.ids import NO_MEMBER
 from parti_shard.member.member import Member
+from parti_shard.messages.recent_calls import RecentCalls
 from parti_sidecar.metrics.entities import EntityMeter
 from parti_sidecar.metrics.feeds import feeds_of
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
 from parti_sidecar.running.member_states import has_lost_worker
 from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.running.worker_health import unhealthy_text, worker_health
+from parti_sidecar.traffic.meter import PERIODS_KEPT
 
 PROBLEMS_MAX: Final = 16  # per member, so that the reports of a large cluster fit into one reply
 TEXT_CHARS_MAX: Final = 400
 FEEDS_FRESH_MS: Final = 2_000  # reading the checkpoints of many partitions takes long
+CALLS_WINDOW_S: Final = 10
+FAILURES_MIN: Final = 3  # in that window; fewer are no problem, however few calls there were
+FAILED_PERCENT_MAX: Final = 1  # as in the alerts
 
 _Found = tuple[ProblemKind, str] | tuple[ProblemKind, str, str]  # a link's problem has its peer
 
 
 def _problem(kind: ProblemKind, text: str, peer: str = "") -> admin_pb2.Problem:
     return admin_pb2.Problem(kind=kind, text=text[:TEXT_CHARS_MAX], peer=peer)
+
+
+def failing_calls(recent: RecentCalls, now_ms: int) -> str:
+    """Return how the application's recent calls fail, or "" if few do.
+
+    Timeouts and rejections also occur in healthy moves and releases, so they count only if most
+    calls end that way.
+    """
+    calls, failed, inconclusive = recent.in_last(CALLS_WINDOW_S, now_ms)
+    errors = failed + inconclusive
+    if failed >= FAILURES_MIN and 100 * failed > FAILED_PERCENT_MAX * calls:
+        return f"over {FAILED_PERCENT_MAX} % of the calls fail in its handlers"
+    if errors >= FAILURES_MIN and 2 * errors > calls:
+        return "most calls to its handlers time out, are rejected or fail in another call"
+    return ""
+
+
+def _problems_of_worker(member: Member) -> Iterator[_Found]:
+    table = member.table
+    # A cluster without any epoch never had a worker, and may only be used for its store.
+    # A restore or a forced quorum advances all epochs, so after one that is unknown.
+    is_unserved = not any(table.owner) and any(table.epoch)
+    record = table.members.get(member.me)
+    is_meant_to_own = record is not None and not record.router_only
+    if has_lost_worker(member):
+        yield ProblemKind.NO_WORKER, "no worker: the application has gone and is not back"
+    elif is_unserved and is_meant_to_own and not member.router.worker_attached:
+        yield ProblemKind.NO_WORKER, "no worker: the application has not attached since the start"
+    if is_unserved:
+        yield ProblemKind.NO_OWNER, "no partition has an owner, so no message is served"
 
 
 class OwnProblems:
@@ -55,7 +90,11 @@ class OwnProblems:
         if member is None:
             return None
         found = islice(self._problems(member), PROBLEMS_MAX)
-        return admin_pb2.Health(problems=[_problem(*each) for each in found])
+        _, *errors = member.router.recent_calls.in_last(PERIODS_KEPT, self._sidecar.now_ms())
+        return admin_pb2.Health(
+            problems=[_problem(*each) for each in found],
+            handler_errors_per_s=sum(errors) / PERIODS_KEPT,
+        )
 
     def _problems(self, member: Member) -> Iterator[_Found]:
         if member.disk.is_stalled:
@@ -67,15 +106,16 @@ class OwnProblems:
             yield ProblemKind.NO_LEADER, text
         if not member.lease_remaining_ms(self._sidecar.now_ms()):
             yield ProblemKind.NO_LEASE, "no lease: no leader has confirmed it lately"
+        yield from _problems_of_worker(member)
         yield from self._problems_of_work(member)
 
     def _problems_of_work(self, member: Member) -> Iterator[_Found]:
-        if has_lost_worker(member):
-            yield ProblemKind.NO_WORKER, "no worker: the application has gone and is not back"
         if (health := worker_health(member, self._sidecar.now_ms())) and health.unhealthy:
             yield ProblemKind.UNHEALTHY, f"it {unhealthy_text(health)}"
         if problem := self._entities.database_problem:
             yield ProblemKind.DATABASE, f"the database of entities fails: {problem}"
+        if text := failing_calls(member.router.recent_calls, self._sidecar.now_ms()):
+            yield ProblemKind.CALLS, f"{text}: see the application's log"
         for peer, failure in sorted(self._failing_links().items()):
             yield ProblemKind.LINK, link_text(peer, failure), peer
         for feed in self._stalled_feeds(member):

@@ -45,7 +45,7 @@ def test_a_failure_shows_the_frames_the_harm_the_rule_and_the_output():
         "sidecar  deliver: {id: [",
         "worker   results: {id: [",
         "beside the partition's next owner",
-        "docs/reference/protocol.md#serving",
+        "docs/sdk-authors/protocol.md#serving",
         "the scripted worker starts",
         "3 passed, 1 failed, 1 skipped",
     ):

@@ -20,7 +20,7 @@ from parti_common.net.addresses import split_address
 from parti_common.net.grpc_transport import listen_for_streams
 from parti_common.net.listening_sockets import stop_listening
 from parti_common.streams import sockets
-from parti_http1 import dialling as http1
+from parti_http1_client import dialling as http1
 from parti_sidecar.gateway import child
 from parti_sidecar.peer_api import dialling as members
 from parti_sidecar.tls.grpc_proxy import _ClientRelay

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from parti_host.settings import read_settings
-from parti_http1.dialling import Endpoint
+from parti_http1_client.dialling import Endpoint
 from parti_operator import names
 from parti_operator.children import (
     network_policy,

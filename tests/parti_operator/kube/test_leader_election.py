@@ -259,7 +259,7 @@ def test_the_holder_survives_a_lost_renewal_response() -> None:
     run_virtual(main())
 
 
-def test_the_log_names_the_timeout_of_an_unanswered_renewal(caplog) -> None:
+def test_the_log_names_the_timeout_of_an_unanswered_renewal(caplog, monkeypatch) -> None:
     async def main() -> None:
         first, _ = _two(MemoryKube())
         task = asyncio.create_task(first.run())
@@ -267,7 +267,7 @@ def test_the_log_names_the_timeout_of_an_unanswered_renewal(caplog) -> None:
         first.away = True
         await task
 
-    caplog.handler.setFormatter(JsonFormatter({}))
+    monkeypatch.setattr(caplog.handler, "formatter", JsonFormatter({}))
     run_virtual(main())
     assert f"{_TIMES.attempt_ms} ms" in caplog.text
 

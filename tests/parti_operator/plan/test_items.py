@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from typing import Any
 
@@ -68,6 +69,7 @@ def test_a_pause_records_nothing_as_done() -> None:
     [
         ([{"name": "eu "}], "white space"),
         ([{"name": "eu", "data": {"a": "x" * 20_000}}], "the data of 'eu'"),
+        ([{"name": "eu", "data": json.loads("[" * 201 + "]" * 201)}], "limit is 200 levels"),
         ([{"name": str(number)} for number in range(1_001)], "holds 1001 items"),
     ],
 )

@@ -165,7 +165,7 @@ SITUATIONS: dict[str, Observed] = {
         pod(0, revision="old"), pod(1), pod(2), spec={"paused": True}
     ),
     "a name that it needs is taken": quiet(foreign=(ChildKey("Service", "orders"),)),
-    "a sidecar is older than 0.14": quiet(
+    "a sidecar is too old for this operator": quiet(
         sidecars={f"orders-{o}": sidecar(o, version="0.13.0") for o in range(3)}
     ),
     "it is being deleted": quiet(deleting=True),

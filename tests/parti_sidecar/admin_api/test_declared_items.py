@@ -43,6 +43,7 @@ async def test_only_declared_items_follow_the_list() -> None:
     [
         ([DeclaredItem(set="a/b", name="x")], "not a valid item set name"),
         ([DeclaredItem(set="a", name="x", data="{")], "item 'x' of 'a'"),
+        ([DeclaredItem(set="a", name="x", data="[" * 201 + "]" * 201)], "limit is 200 levels"),
         ([DeclaredItem(set="a", name="x")] * 2, "twice"),
         ([DeclaredItem()] * 1_000, "the limit is 1000"),
     ],

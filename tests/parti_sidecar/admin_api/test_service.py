@@ -159,7 +159,7 @@ async def test_changes_reach_the_leaders_log(client: Client, leader: StubSidecar
     policy = Policy(strategy=Strategy.ROUND_ROBIN, rebalance=False, voters_max=3)
     await client.open(
         "Admin.SetIntent",
-        admin_pb2.SetIntentRequest(member_id=2, intent=admin_pb2.INTENT_DRAIN),
+        admin_pb2.SetIntentRequest(member_id=2, intent=admin_pb2.INTENT_DRAIN, force=True),
     )
     await client.open("Admin.Move", admin_pb2.MoveRequest(partition=3, to_member=2))
     await client.open("Admin.Move", admin_pb2.MoveRequest(partition=4))
@@ -176,7 +176,9 @@ async def test_the_last_remaining_member_cannot_be_removed(
     client: Client, leader: StubSidecar
 ) -> None:
     def removal(member: int) -> admin_pb2.SetIntentRequest:
-        return admin_pb2.SetIntentRequest(member_id=member, intent=admin_pb2.INTENT_REMOVE)
+        return admin_pb2.SetIntentRequest(
+            member_id=member, intent=admin_pb2.INTENT_REMOVE, force=True
+        )
 
     await client.open("Admin.SetIntent", removal(2))
     assert leader.member is not None
@@ -204,7 +206,7 @@ async def test_of_two_removals_at_once_the_last_member_stays(
     unused: Any = None
     service = AdminService(leader, unused, calls, "")
     removals = (
-        admin_pb2.SetIntentRequest(member_id=member, intent=admin_pb2.INTENT_REMOVE)
+        admin_pb2.SetIntentRequest(member_id=member, intent=admin_pb2.INTENT_REMOVE, force=True)
         for member in (1, 2)
     )
     asked = (service.set_intent(removal, unused) for removal in removals)
@@ -260,7 +262,10 @@ async def test_the_status_reports_the_certificate_in_use(
 
 
 CHANGES: list[tuple[str, Any]] = [
-    ("SetIntent", admin_pb2.SetIntentRequest(member_id=2, intent=admin_pb2.INTENT_DRAIN)),
+    (
+        "SetIntent",
+        admin_pb2.SetIntentRequest(member_id=2, intent=admin_pb2.INTENT_DRAIN, force=True),
+    ),
     ("SetMember", admin_pb2.SetMemberRequest(member_id=2, zone="b")),
     ("Move", admin_pb2.MoveRequest(partition=3, to_member=2)),
     ("SetPolicy", admin_pb2.SetPolicyRequest(policy=policy_message(Policy()))),

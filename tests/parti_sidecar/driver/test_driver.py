@@ -194,7 +194,7 @@ async def test_an_outcome_that_does_not_come_is_unknown(
     harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await harness.found(2, 3)
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     monkeypatch.setattr(outcomes_module, "OUTCOME_TIMEOUT_S", SHORT_S)
     harness.cut = {MemberId(2), MemberId(3)}
     asked = run.driver.propose(SetIntent(ME, Intent.CORDON))
@@ -276,7 +276,7 @@ async def test_leadership_is_handed_over_when_asked(
     harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await harness.found(2, 3)
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     assert await run.driver.membership.transfer_leader(MemberId(3)) == 3
     third = harness.runs[MemberId(3)].driver
     await until(lambda: third.member is not None and third.member.is_leader)
@@ -290,7 +290,7 @@ async def test_a_failed_leadership_transfer_is_retried(
     harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await harness.found(2, 3)
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     offers: list[MemberId] = []
     transfer = run.member.transfer_leader
 

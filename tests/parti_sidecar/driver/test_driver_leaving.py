@@ -35,7 +35,7 @@ async def test_a_drained_member_hands_over_leadership_and_closes_its_session(
     harness: DriverHarness,
 ) -> None:
     run = await harness.found(2, 3)
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     for each in harness.runs.values():
         each.member.router.attach_worker(WorkerId(1), "w", 10, 10, each.driver.now_ms())
     await until(lambda: run.member.owns_anything)
@@ -67,7 +67,7 @@ async def test_a_drain_finishes_when_the_leadership_transfer_fails(
     harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await harness.found(2, 3)
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     monkeypatch.setattr(leader_transfer, "OUTCOME_TIMEOUT_S", SHORT_S)
     monkeypatch.setattr(run.member, "transfer_leader", lambda _to: None)
     async with asyncio.timeout(5):
@@ -82,7 +82,7 @@ async def test_the_last_member_of_a_stopping_cluster_gives_up_its_drain(
     """It gives up only after its lease has expired and an election could have finished."""
     monkeypatch.setattr(drain, "STRANDED_MS", 600)
     run = await harness.found(2, 3)
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     for each in harness.runs.values():
         each.member.router.attach_worker(WorkerId(1), "w", 10, 10, each.driver.now_ms())
     await until(lambda: run.member.owns_anything)
@@ -103,7 +103,7 @@ async def test_prepare_to_stop_hands_over_everything_and_keeps_the_session(
     harness: DriverHarness,
 ) -> None:
     run = await harness.found(2, 3)
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     for each in harness.runs.values():
         each.member.router.attach_worker(WorkerId(1), "w", 10, 10, each.driver.now_ms())
     await until(lambda: run.member.owns_anything)
@@ -131,7 +131,7 @@ async def test_prepare_to_stop_continues_after_its_caller_is_cancelled(
     harness: DriverHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run = await harness.found(2, 3)
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     monkeypatch.setattr(leader_transfer, "OUTCOME_TIMEOUT_S", SHORT_S)
     monkeypatch.setattr(drain, "HAND_OVER_AGAIN_S", 0.01)
     transfer = run.member.transfer_leader

@@ -17,11 +17,13 @@ from parti_shard.state_machine.commands import Cause, Split
 from parti_shard.state_machine.history import Change, PartitionChange
 from parti_sidecar.config.settings import PageControls, SidecarConfig
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
+from parti_sidecar.http_api.live.lookup import Lookup
 from parti_sidecar.http_api.live.markup import parts
 from parti_sidecar.http_api.live.moves import LastMoves
 from parti_sidecar.http_api.live.partition_map import partition_map
 from parti_sidecar.http_api.live.routes import VIEWERS_MAX, LivePage
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
+from parti_sidecar.running.sidecar import NOT_READY
 from parti_sidecar.traffic.survey import Survey
 from tests.parti_shard.leader.scenes import draining
 from tests.parti_sidecar.stub_sidecar import FakeCluster
@@ -42,10 +44,12 @@ def leader(monkeypatch: pytest.MonkeyPatch) -> AsyncMock:
     return order
 
 
-async def ask(given: dict[str, str], body: bytes = b"", *, controls: bool = True) -> HttpResponse:
+async def ask(
+    given: dict[str, str], body: bytes = b"", *, controls: bool = True, route: str = "order"
+) -> HttpResponse:
     sidecar = Mock(member=None, me=1)
     routes = LivePage(sidecar, lambda: WAITING, Survey(sidecar), controls=controls).routes
-    method, path = ("POST", "/live/order") if body else ("GET", "/live/events")
+    method, path = ("POST", f"/live/{route}") if body else ("GET", "/live/events")
     headers, peer = {"host": "localhost:5103"} | given, given.get("peer", "::1")
     return await routes[path][method](HttpRequest(method, path, "", headers, body, peer))
 
@@ -92,6 +96,31 @@ async def test_only_the_page_itself_may_send_commands(
 ) -> None:
     assert (await ask(OWN | given, DRAIN)).status == 403
     leader.assert_not_called()
+
+
+@pytest.mark.parametrize(
+    ("given", "body", "status", "said"),
+    [
+        *((each, b'{"text": "a"}', 403, b"message") for each in (*NOT_LOCAL, {"origin": ""})),
+        ({}, b'{"text": "\\ud800"}', 400, b"message"),
+        ({}, b'{"text": "a"}', 200, NOT_READY.message.encode()),
+    ],
+)
+async def test_a_lookup_needs_the_page_valid_text_and_a_cluster(given, body, status, said) -> None:
+    response = await ask(OWN | given, body, controls=False, route="lookup")
+    assert (response.status, said in response.body) == (status, True)
+
+
+async def test_a_lookup_works_without_a_leader(leader: AsyncMock) -> None:
+    leader.side_effect = PartiError(Failure(Reason.NO_LEADER, Executed.NO, "none"))
+    sidecar = FakeCluster(2).nodes[0].sidecar
+    sidecar.table.owner[3] = 1
+    lookup = Lookup(sidecar)
+    body = b'{"text": "3", "only_partition": true}'
+    request = HttpRequest("POST", "", "", {"host": "localhost:5103"} | OWN, body, "::1")
+    html = json.loads((await lookup.answer(request)).body)["html"]
+    assert "<dt>Owner</dt><dd>m1</dd>" in html
+    assert "leader cannot be reached" in html
 
 
 @pytest.mark.parametrize(
@@ -152,9 +181,10 @@ def test_the_map_shows_owners_targets_and_the_load_from_both_owners_of_a_move() 
         admin_pb2.MemberTraffic(load_partition=[0], load_per_s=[70]),
     ]
     assert partition_map(table, admin_pb2.GetTrafficReply(members=members)) == {
-        "members": ["a-1", "a-2"],
+        "members": ["a-1", "a-2", "a-3"],
         "owners": [0, -1, -1],
         "targets": {0: 1},
+        "pins": [],
         "shades": [100, 10, 0],
         "heaviest": 100,
         "unit": "messages/s",
@@ -166,10 +196,13 @@ def test_an_older_member_is_shown_as_neither_healthy_nor_broken() -> None:
         "m1", f"{1:016x}", "", "voter", is_leader=True, state="ready", partitions_owned=1
     )
     page = ClusterPage("c1", "m1", "ready", 1, 1, 1, 0, 0, (row,))
-    old = admin_pb2.MemberTraffic(member_id=1, name="m1", traffic={}, worker_attached=True)
+    old = admin_pb2.MemberTraffic(
+        member_id=1, name="m1", traffic={}, worker_attached=True, health={}
+    )
     shown = parts(page, admin_pb2.GetTrafficReply(members=[old]), (), 0)
     assert shown["problems"] == ""
-    assert shown["unreported"].startswith("m1: problems unknown")
+    assert shown["unreported"].startswith("<p>m1: handler errors unknown")
+    assert ">partly unknown<" in shown["summary"]
     assert '"badge ">has a worker' in shown["members"]
 
 
@@ -184,6 +217,7 @@ def test_the_page_blames_a_dead_member_and_not_the_links_to_it(has_session, owne
         for n, count in enumerate(owned, 1)
     )
     link = {"problems": [{"kind": "link fails", "text": "other words", "peer": "m2"}]}
+    link["handler_errors_per_s"] = 0
     alive = {"member_id": 1, "name": "m1", "traffic": {}, "worker_attached": True, "health": link}
     silent = {"member_id": 2, "name": "m2", "health": unanswered("m1")}
     traffic = admin_pb2.GetTrafficReply(members=[alive, silent])

@@ -47,7 +47,7 @@ async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarnes
 
 async def three_voters(harness: DriverHarness) -> Run:
     run = await harness.found(2, 3)
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     for each in harness.runs.values():
         each.member.router.attach_worker(WorkerId(1), "w", 10, 10, each.driver.now_ms())
     await until(lambda: all(each.member.owns_anything for each in harness.runs.values()))
@@ -164,7 +164,7 @@ async def test_new_members_of_the_new_incarnation_vote_again(harness: DriverHarn
         joiner = harness.runs[MemberId(member)].driver
         await until(lambda: not joiner.why_not_ready())  # noqa: B023
         assert joiner.membership.incarnation == 1
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     await harness.stop(4)
     again = await harness.start(4)
     assert again.driver.membership.incarnation == 1
@@ -258,8 +258,7 @@ async def test_a_running_member_obeys_only_when_its_quorum_is_lost(
     await harness.found()
     for member in (2, 3):
         await harness.start(member, join=("127.0.0.1:6001",), data_dir=tmp_path)
-    run = harness.runs[ONE]
-    await until(lambda: len(run.member.replica.conf_state.voters) == 3)
+    await harness.three_voters()
     survivor = harness.runs[TWO]
     await until(lambda: not survivor.driver.why_not_ready())
     for cluster_id, incarnation, reason in (

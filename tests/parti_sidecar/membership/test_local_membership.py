@@ -199,8 +199,8 @@ async def test_no_other_cluster_is_joined_after_an_interrupted_bootstrap(
 
 
 async def test_members_join_vote_and_share(harness: DriverHarness) -> None:
-    first = await harness.found(2, 3)
-    await until(lambda: len(first.member.replica.conf_state.voters) == 3)
+    await harness.found(2, 3)
+    await harness.three_voters()
     joiner = harness.runs[MemberId(3)].driver
     assert joiner.membership.cluster_id == "c"
     assert joiner.address_of(ME) == "127.0.0.1:6001"

@@ -12,7 +12,7 @@ from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId
 from parti_shard.senders import sender_name
 from parti_shard.state_machine.policy import Policy
-from parti_sidecar.admin_api.service import _check_others_stay
+from parti_sidecar.admin_api.intents import _check_others_stay
 from parti_sidecar.config.settings import Role
 from parti_sidecar.membership import admission
 from parti_sidecar.running.sidecar import Applicant

@@ -25,10 +25,17 @@ from tests.support.clusters import wait_settled
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 WAIT_S = 120
 PATIENT = {"timeout_ms": WAIT_S * 1000}
+# `dev up` reports on the workers after 3 s, and on a busy machine a host needs longer to start.
+PATIENT_MAIN = f"""
+import runpy
+from parti_cli.dev.cluster import DevCluster
+DevCluster.workers_ended.__kwdefaults__["timeout_s"] = {WAIT_S}
+runpy.run_module("parti_cli.main", run_name="__main__")
+"""
 
 
 def parti(*arguments: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "parti_cli.main", *arguments]
+    command = [sys.executable, "-c", PATIENT_MAIN, *arguments]
     environment = import_path_environment()
     return subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
 

@@ -64,8 +64,8 @@ async def serve_status():
 
 
 async def reaches_application():
-    from parti_http1.connection import fetch
-    from parti_http1.dialling import Endpoint
+    from parti_http1_client.connection import fetch
+    from parti_http1_client.dialling import Endpoint
 
     response = await fetch(Endpoint(IP, PORT), b"GET / HTTP/1.1\r\nHost: a\r\n\r\n", WITHIN_S)
     return response.error is None

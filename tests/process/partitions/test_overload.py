@@ -38,6 +38,6 @@ async def test_a_cluster_keeps_doing_useful_work(kind, situation):
 )
 async def test_handlers_that_compute_keep_answering(kind):
     work_ms = 50 if kind == "plain" else 20  # 32 threads end calls of 20 ms within the timeout
-    ((_, share),) = await computing.run_kind(kind, [work_ms], [3])
+    ((_, share),) = await computing.run_kind(kind, [work_ms], [3], is_busy=True)
     # A busy machine's capacity changes during the run. A collapse leaves almost no answer.
     assert share > 0.2

@@ -52,6 +52,15 @@ def test_a_short_round_has_all_its_figures(tmp_path: Path) -> None:
         assert name in printed, "the table lacks it"
 
 
+def test_each_kind_of_pause_is_measured(tmp_path: Path) -> None:
+    run([sys.executable, "-m", "tests.bench", "--quick", "--only", "moves", "--out", str(tmp_path)])
+    [path] = tmp_path.glob("*.json")
+    written: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
+    pauses = [figure for name, figure in written.items() if name.startswith("(e)")]
+    assert [each["count"] for each in pauses] == [2, 32, 32], "a victim owns a third"
+    assert all(each["p50_ms"] > 0 for each in pauses)
+
+
 @pytest.mark.external
 @pytest.mark.long  # installs Restate, which only the benchmark needs
 @pytest.mark.alone

@@ -28,6 +28,7 @@ from tests.charts.crd import ROOT
 from tests.charts.promtool import evaluate
 from tests.feeds.servers import running
 from tests.process.watching import incident_worker
+from tests.process.watching.conftest import SIDECAR
 from tests.process.watching.incident_worker import PARTITIONS
 from tests.process.watching.relay import HinderingRelay
 from tests.support.postgres import running_postgres
@@ -179,7 +180,7 @@ def alert_follows(incident: Incident, phases: tuple[Scrapes, ...], folder: Path)
 @pytest.fixture
 async def on_call(browser: Browser, tmp_path: Path, pictures: Path) -> AsyncIterator[OnCall]:
     page = await browser.new_page(viewport={"width": 1200, "height": 800})
-    with DevCluster(tmp_path / "cluster") as cluster:
+    with DevCluster(tmp_path / "cluster", sidecar_command=SIDECAR) as cluster:
         yield OnCall(cluster, page, tmp_path, pictures)
 
 

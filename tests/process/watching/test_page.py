@@ -19,7 +19,8 @@ from parti import Client, Message, Outgoing, Worker
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.launching import OWN_PROGRAM
 from parti_proto import app_pb2
-from tests.process.watching.conftest import WAIT_MS
+from tests.process.watching.conftest import SIDECAR, WAIT_MS
+from tests.process.watching.viewer import READABLE
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
@@ -27,10 +28,6 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 MARKUP = "<img src=x>"
 KEYS = {"cart/1042": 24, "cart/77": 12, "sensor/köln-3": 7, MARKUP: 4, "report/" + "7f" * 60: 2}
 POSITIVE = re.compile(r"^[\d.,]*[1-9]")
-# Nothing has to be scrolled sideways, and no text is too small.
-READABLE = """() => ![...document.querySelectorAll('html, dd, section, section > div, th, td, p')]
-  .some(each => each.scrollWidth > each.clientWidth + 1
-    || parseFloat(getComputedStyle(each).fontSize) < 12)"""
 # A script clicks, because the map may shift while a real click is under way.
 CLICK_SIXTH_CELL = """map => {
   const { x, y, height } = map.getBoundingClientRect();
@@ -56,7 +53,7 @@ async def cluster(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> AsyncIter
     """Three members with certificates; m2 sends most, and what m1 sends fails."""
     caplog.set_level("CRITICAL", "parti.worker")
     async with AsyncExitStack() as stack:
-        made = stack.enter_context(DevCluster(tmp_path / "cluster"))
+        made = stack.enter_context(DevCluster(tmp_path / "cluster", sidecar_command=SIDECAR))
         arguments = ["--page-controls", "on", "--election-ms", "3000", "--lease-ttl-ms", "15000"]
         await asyncio.to_thread(made.up, 3, partitions=12, sidecar_arguments=arguments, tls=True)
         for name in made.running():
@@ -99,7 +96,8 @@ async def shows_the_traffic(page: Page, picture: Path) -> None:
         "e => e.offsetTop + e.offsetHeight < innerHeight"
     )
     await expect(page.locator("#notes")).to_contain_text("HANDLER_FAILED")
-    await expect(page.locator("#members .badge")).to_have_text(["ready"] * 3)
+    await expect(page.locator("#members .badge.bad")).to_have_text(["calls fail"])
+    await expect(page.locator("#members .badge.good")).to_have_text(["ready"] * 2)
     await expect(page.locator("#keys td.key")).to_contain_text([key[:20] for key in KEYS])
     await expect(page.locator("#keys tbody tr").first).to_contain_text("m2")
     await expect(page.locator("#sent")).to_have_attribute("d", re.compile(r"L[\d. ]+L"))
@@ -128,12 +126,13 @@ async def controls_work(page: Page, cluster: DevCluster) -> None:
     await page.locator("#map").evaluate(CLICK_SIXTH_CELL)
     await expect(page.locator("#map-note")).to_contain_text(re.compile(r"Partition 5: m\d"))
     await expect(page.locator("#partition")).to_have_value("5")
-    await press(page, "Move")
+    await expect(page.locator("#found h3")).to_have_text(["Partition 5"])
+    await press(page, "Move", "moves to m1")
     await eventually(lambda: asyncio.to_thread(owns, cluster, "m1", 5), "the move")
     await page.locator("#member").select_option(label="m2")
-    await press(page, "Move", "to m2: accepted")
+    await press(page, "Move", "moves to m2")
     await expect(page.locator("#moves")).to_contain_text("5m1m2manual")
-    await press(page, "Unpin")
+    await press(page, "Unpin", "automatically")
     await page.locator("#member").select_option(label="m3")
     await press(page, "Uncordon")
     logs = "".join(cluster.files.log(name, "sidecar").read_text() for name in cluster.running())
@@ -180,7 +179,7 @@ async def silence_is_shown(page: Page, cluster: DevCluster) -> None:
     await expect(page.get_by_role("button", name="Drain")).to_be_disabled()
     await page.goto(f"http://{cluster.addresses('m1').http}/")
     await expect(page.locator("#notes")).to_contain_text("exclude m3")
-    await top(cluster, r"\nm3( +-){6}\n")
+    await top(cluster, r"\nm3( +-){7}\n")
 
 
 async def test_the_page_works_on_a_desktop_and_on_a_phone(
@@ -198,7 +197,11 @@ async def test_the_page_works_on_a_desktop_and_on_a_phone(
         await page.goto(f"http://{cluster.addresses('m2').http}/")
     await controls_work(desk, cluster)
     await shows_the_traffic(desk, pictures / "desk.png")
-    upper_part = {"x": 0, "y": 0, "width": 1200, "height": 624}
+    await desk.get_by_label("Key or partition").fill("cart/9")
+    await desk.keyboard.press("Enter")
+    await expect(desk.locator("#found h3")).to_have_text(['Key "cart/9"'])
+    bottom = await desk.locator("#members").evaluate("e => e.offsetTop + e.offsetHeight")
+    upper_part = {"x": 0, "y": 0, "width": 1200, "height": bottom + 20}
     await desk.screenshot(path=pictures / "live-page.png", full_page=True, clip=upper_part)
     await shows_the_traffic(phone, pictures / "phone.png")
     assert await phone.evaluate("innerWidth") == 360

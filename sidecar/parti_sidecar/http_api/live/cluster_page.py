@@ -18,15 +18,24 @@ class MemberRow(msgspec.Struct, frozen=True):
     has_session: bool = True
 
 
+class PinRow(msgspec.Struct, frozen=True):
+    """A partition that is pinned to `member`. Its `owner` may be another member, or empty."""
+
+    partition: int
+    member: str
+    owner: str
+
+
 class ClusterPage(msgspec.Struct, frozen=True):
     """A snapshot of the cluster as this member sees it."""
 
     cluster_id: str  # empty: not in a cluster yet
     name: str
-    state: str
+    state: str  # of this member
     term: int
     table_index: int
     partitions: int
     partitions_free: int
     partitions_revoking: int
     members: tuple[MemberRow, ...]
+    pins: tuple[PinRow, ...] = ()

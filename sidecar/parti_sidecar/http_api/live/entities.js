@@ -1,29 +1,23 @@
 // The section on entities. Keys and states are the application's data, so they are only set as text.
 import { visible, visibleJson } from "./escapes.js";
+import { post } from "./shared.js";
 
-const SETUP_EVERY_S = 5; // the worker may attach after the page has loaded
+const RETRY_S = 3; // the worker may attach after the page has loaded
 
 const element = (id) => document.getElementById(`entity-${id}`);
 const create = (tag, properties) => Object.assign(document.createElement(tag), properties);
+const section = document.getElementById("entities");
 let kinds = [];
+let knownEpochs, latest;
+let nextSetUpAt = 0;
 let clickedKey = null; // the exact key whose escapes the key field shows, until the field is edited
-
-async function post(question) {
-  const answer = await fetch("live/entities", {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify(question),
-    signal: AbortSignal.timeout(30_000),
-  });
-  const text = await answer.text();
-  return { ok: answer.ok, text, value: JSON.parse(text) };
-}
 
 function keyLink({ key }) {
   const onclick = (event) => {
     event.preventDefault();
     clickedKey = key;
     element("key").value = visible(key);
+    element("key").focus(); // the answer replaces this link
     ask("state", { key });
   };
   return create("a", { href: "#entities", textContent: visible(key), onclick });
@@ -35,14 +29,19 @@ async function ask(action, more = {}) {
   if (["state", "call"].includes(action) && !more.key && !element("key").reportValidity()) return;
   if (action === "call" && !confirm(visible(`Call ${kind}.${method} of ${key}?`))) return;
   const question = { action, kind, key, method, arguments: element("arguments").value, ...more };
+  latest = question;
+  const subject = question.key ? `${question.kind} "${question.key}"` : question.kind;
+  const titles = { keys: `Keys of ${question.kind}`, state: `State of ${subject}`, reminders: `Reminders of ${subject}` };
+  element("title").textContent = visible(titles[action] ?? `Result of ${method} of ${subject}`);
   const show = (className, ...children) => {
     element("answer").className = className;
     element("answer").replaceChildren(...children);
   };
-  element("more").hidden = true;
+  element("more").hidden = !more.after;
   show("dim", "waiting");
   try {
-    const { ok, text, value } = await post(question);
+    const { ok, text, value } = await post("entities", question);
+    if (question !== latest) return; // a slow reply must not appear under a later question
     const paged = ok && ["keys", "reminders"].includes(action);
     if (!ok) show("bad", value.executed === "UNKNOWN" ? "outcome unknown: " : "", value.message ? visible(value.message) : visibleJson(text));
     else if (paged && !value.items.length) show("dim", `No ${action}.`);
@@ -52,35 +51,53 @@ async function ask(action, more = {}) {
     element("more").hidden = !(paged && value.after);
     element("more").onclick = () => ask(action, { kind, key, after: value.after });
   } catch {
-    show("bad", action === "call" ? "outcome unknown: " : "", "the sidecar did not answer");
+    if (question === latest) show("bad", action === "call" ? "outcome unknown: " : "", "the sidecar did not answer");
   }
 }
 
+// Replaces the options of a list if they have changed, and keeps its choice if that still exists.
+function offer(select, names) {
+  const chosen = select.value;
+  if (JSON.stringify(names) === JSON.stringify([...select.options].map(({ value }) => value))) return;
+  select.replaceChildren(...names.map((name) => new Option(name, name)));
+  if (names.includes(chosen)) select.value = chosen;
+}
+
 function listMethods() {
-  const { methods } = kinds[element("kind").selectedIndex];
-  element("method").replaceChildren(...Object.keys(methods).map((name) => new Option(name, name)));
+  offer(element("method"), Object.keys(kinds[element("kind").selectedIndex]?.methods ?? {}));
 }
 
 async function setUp() {
-  if (document.hidden || document.body.dataset.state !== "live") return false;
-  const { value: setup } = await post({ action: "setup" });
+  const { value: setup } = await post("entities", { action: "setup" });
   if (!setup.served) return false;
-  const { ok, value } = await post({ action: "kinds" });
+  const { ok, value } = await post("entities", { action: "kinds" });
   if (!ok) return false;
   kinds = value;
-  element("kind").replaceChildren(...kinds.map(({ kind }) => new Option(kind, kind)));
+  offer(element("kind"), kinds.map(({ kind }) => kind));
   listMethods();
   element("calling").hidden = !setup.controls;
-  document.getElementById("entities").hidden = false;
+  section.hidden = false;
   return true;
 }
 
-async function setUpWhenServed() {
-  if (await setUp().catch(() => false)) return;
-  setTimeout(setUpWhenServed, document.body.dataset.state === "live" ? SETUP_EVERY_S * 1000 : 200);
+// Asks for the kinds when the workers may have changed. Polling would show up as traffic.
+async function followWorkers({ detail: { epochs } }) {
+  if (epochs === knownEpochs || Date.now() < nextSetUpAt) return;
+  [knownEpochs, nextSetUpAt] = [epochs, Infinity];
+  const isDone = await setUp().catch(() => false);
+  if (!isDone) knownEpochs = undefined;
+  nextSetUpAt = isDone ? 0 : Date.now() + RETRY_S * 1000;
 }
 
-for (const button of document.querySelectorAll("#entities button[value]")) button.onclick = () => ask(button.value);
+function onEnter(field, action) {
+  field.onkeydown = (event) => {
+    if (event.key === "Enter" && !event.isComposing) ask(action);
+  };
+}
+
+for (const button of section.querySelectorAll("button[value]")) button.onclick = () => ask(button.value);
+onEnter(element("key"), "state");
+onEnter(element("arguments"), "call");
 element("kind").onchange = listMethods;
 element("key").oninput = () => (clickedKey = null);
-setUpWhenServed();
+document.addEventListener("live", followWorkers);

@@ -1,5 +1,7 @@
 // Draws the map of the partitions: colour for the owner, strength for the load. A canvas, because
 // there may be 65,536 cells.
+import { lookUpPartition } from "./lookup.js";
+
 const CELL_MAX = 44;
 const HEIGHT_WANTED = 260;
 const MARK_MS = 4000; // how long a partition stays outlined after it has moved
@@ -7,22 +9,23 @@ const HUES = [222, 28, 152, 330, 268, 52, 188, 2];
 
 const element = (id) => document.getElementById(id);
 const canvas = element("map");
-const slots = new Map(); // member name -> colour slot, kept while the member is on the map
+const slots = new Map(); // member name -> colour slot, which never changes
 const movedAt = new Map(); // partition -> when its owner changed
 let map, grid, pointed;
 
-function colour(name, strength = 1) {
+function colour(name) {
   const slot = slots.get(name);
-  return `hsl(${HUES[slot] ?? (slot * 137.5) % 360} 72% 52% / ${strength})`;
+  return `hsl(${HUES[slot] ?? (slot * 137.5) % 360} 72% 52%)`;
 }
 
+// A name's ordinal, as in demo-2, chooses its slot, so that every member's page has the same colours.
 function assignSlots(names) {
-  for (const name of slots.keys()) if (!names.includes(name)) slots.delete(name);
   const used = new Set(slots.values());
-  let free = 0;
   for (const name of names.filter((each) => !slots.has(each))) {
-    while (used.has(free)) free++;
-    slots.set(name, free++);
+    let slot = Number(name.match(/\d{1,2}$/)?.[0] ?? 0);
+    while (used.has(slot)) slot++;
+    used.add(slot);
+    slots.set(name, slot);
   }
 }
 
@@ -41,8 +44,10 @@ const corner = (partition) => [(partition % grid.columns) * grid.size, Math.floo
 function draw() {
   if (!map?.owners.length) return;
   grid = layOut(map.owners.length);
-  const [pen, style, { side }] = [canvas.getContext("2d"), getComputedStyle(canvas), grid];
-  const colours = map.members.map((name) => colour(name));
+  const [pen, style, { side }] = [canvas.getContext("2d", { willReadFrequently: true }), getComputedStyle(canvas), grid];
+  const colours = map.members.map(colour);
+  pen.fillStyle = style.getPropertyValue("--card");
+  pen.fillRect(0, 0, canvas.width, canvas.height);
   map.owners.forEach((owner, partition) => {
     pen.globalAlpha = 0.28 + 0.0072 * map.shades[partition];
     pen.fillStyle = colours[owner] ?? style.getPropertyValue("--dim");
@@ -61,13 +66,34 @@ function draw() {
     const [x, y] = corner(partition).map((each) => each + pen.lineWidth / 2);
     pen.strokeRect(x, y, side - pen.lineWidth, side - pen.lineWidth);
   }
-  if (side >= 26 * devicePixelRatio) label(pen);
+  pen.globalAlpha = 1;
+  annotate(pen);
 }
 
-function label(pen) {
-  pen.font = `${12 * devicePixelRatio}px system-ui, sans-serif`;
+// Returns black or white, whichever has the higher contrast (WCAG 2) to the middle of a cell.
+function inkFor(pen, partition) {
+  const { data } = pen.getImageData(...corner(partition).map((each) => each + grid.side * 0.4), 1, 1);
+  const [red, green, blue] = [...data].map((each) => ((each / 255 + 0.055) / 1.055) ** 2.4);
+  return 0.2126 * red + 0.7152 * green + 0.0722 * blue > 0.179 ? "#000" : "#fff";
+}
+
+// Draws the pins, and the partitions' numbers if the cells are large enough.
+function annotate(pen) {
+  const { side } = grid;
+  for (const partition of map.pins) {
+    const [x, y] = corner(partition).map((each) => each + side / 5);
+    pen.fillStyle = inkFor(pen, partition);
+    pen.beginPath();
+    pen.arc(x, y, Math.max(1, side / 10), 0, 2 * Math.PI);
+    pen.fill();
+  }
+  if (side < 26 * devicePixelRatio) return;
+  pen.font = `600 ${12 * devicePixelRatio}px system-ui, sans-serif`;
   Object.assign(pen, { textAlign: "center", textBaseline: "middle" });
-  map.owners.forEach((_, at) => pen.fillText(at, ...corner(at).map((each) => each + grid.side / 2)));
+  map.owners.forEach((_, partition) => {
+    pen.fillStyle = inkFor(pen, partition);
+    pen.fillText(partition, ...corner(partition).map((each) => each + side / 2));
+  });
 }
 
 const loadOf = (partition) => map.heaviest * (map.shades[partition] / 100) ** 2;
@@ -85,11 +111,12 @@ function showLegend() {
 }
 
 function describe() {
-  let text = "Stronger colours carry more load. A corner shows the target of a move, an outline a recent one.";
+  let text = "";
   if (pointed < map?.owners.length) {
     const [owner, target] = [map.members[map.owners[pointed]], map.members[map.targets[pointed]]];
     const move = target === undefined ? "" : `, moving to ${target}`;
-    text = `Partition ${pointed}: ${owner ?? "no owner"}${move}, ${loadText(loadOf(pointed))}`;
+    const pin = map.pins.includes(pointed) ? ", pinned" : "";
+    text = `Partition ${pointed}: ${owner ?? "no owner"}${move}${pin}, ${loadText(loadOf(pointed))}`;
   }
   element("map-note").textContent = text;
 }
@@ -120,7 +147,10 @@ canvas.onpointermove = canvas.onpointerleave = (event) => {
 };
 canvas.onclick = (event) => {
   pointed = grid && partitionAt(event);
-  if (pointed !== undefined) element("partition").value = pointed;
+  if (pointed !== undefined) {
+    element("partition").value = pointed;
+    lookUpPartition(pointed);
+  }
   describe();
 };
 addEventListener("resize", draw);

@@ -1,29 +1,33 @@
 // Displays the sidecar's server-sent events. The sidecar renders and escapes all markup.
+import "./lookup.js";
 import { showMap } from "./map.js";
+import { isLive, keepingControlsStill, post, showHtml } from "./shared.js";
 
 const CHART_S = 120;
+const STALE_S = 2.5; // events come every second, or a little later while a member does not answer
 const SILENCE_S = 12; // reconnect after this long without an event: a frozen sidecar keeps the connection open
 
 const element = (id) => document.getElementById(id);
+const buttons = document.querySelectorAll("#controls button");
 let points = [];
-let source, watchdog;
+let source, watchdog, updatedAt;
 
 function setState(state) {
   if (document.body.dataset.state === state) return;
   document.body.dataset.state = element("status").textContent = state;
-  element("controls").disabled = state !== "live";
+  // The attribute `disabled` would take the focus away.
+  for (const button of buttons) button.setAttribute("aria-disabled", state !== "live");
+  if (state === "live") return;
+  for (const claim of document.querySelectorAll("#state, #members .badge")) {
+    claim.textContent = "unknown";
+    claim.classList.remove("good", "warn", "bad");
+  }
 }
 
-// Replaces only what differs, so that focus, selected text and a click under way survive.
-function patch(shown, wanted) {
-  const children = [...wanted.childNodes];
-  children.forEach((child, at) => {
-    const old = shown.childNodes[at];
-    if (!old) shown.append(child);
-    else if (old.cloneNode().isEqualNode(child.cloneNode())) patch(old, child);
-    else old.replaceWith(child);
-  });
-  while (shown.childNodes.length > children.length) shown.lastChild.remove();
+function showAge() {
+  const seconds = (Date.now() - updatedAt) / 1000;
+  if (isLive() && seconds > STALE_S) setState("stale");
+  element("age").textContent = updatedAt && !isLive() ? `The figures are ${Math.floor(seconds)} s old.` : "";
 }
 
 function draw(rates) {
@@ -48,14 +52,11 @@ function draw(rates) {
   element("scale").textContent = `0 to ${top.toLocaleString("en")}/s`;
 }
 
-function update({ parts, rates, map, controls }) {
+function update({ parts, rates, map, epochs, controls }) {
+  updatedAt = Date.now();
   const members = element("member");
   const [chosen, hadMembers] = [members.value, members.length > 0];
-  for (const [id, html] of Object.entries(parts)) {
-    const template = document.createElement("template");
-    template.innerHTML = html;
-    patch(element(id), template.content);
-  }
+  for (const [id, html] of Object.entries(parts)) showHtml(element(id), html);
   if (hadMembers && members.value !== chosen) members.value = chosen; // do not silently select another member
   if (rates) draw(rates);
   element("controls").hidden = !controls;
@@ -63,10 +64,13 @@ function update({ parts, rates, map, controls }) {
   element("refused").hidden = true;
   setState("live");
   if (map) showMap(map); // after the state, because a hidden map has no width
+  showAge();
+  document.dispatchEvent(new CustomEvent("live", { detail: { epochs } }));
 }
 
 function lost() {
-  if (document.body.dataset.state === "live") setState("disconnected");
+  if (updatedAt) setState("disconnected");
+  showAge();
 }
 
 // Reconnects, unless the tab is hidden: that stops sampling and frees one of the browser's six connections.
@@ -80,7 +84,7 @@ function connect() {
   source.onmessage = (event) => {
     clearTimeout(watchdog);
     watchdog = setTimeout(connect, SILENCE_S * 1000);
-    update(JSON.parse(event.data));
+    keepingControlsStill(() => update(JSON.parse(event.data)));
   };
   source.onerror = () => {
     element("refused").hidden = source.readyState !== EventSource.CLOSED;
@@ -90,7 +94,7 @@ function connect() {
 
 async function order(action) {
   const ofPartition = action === "move" || action === "unpin";
-  if (!element("member").reportValidity()) return;
+  if (!isLive() || !element("member").reportValidity()) return;
   if (ofPartition && !element("partition").reportValidity()) return;
   const { value: member, text: name } = element("member").selectedOptions[0];
   const partition = ofPartition ? element("partition").valueAsNumber : null;
@@ -104,18 +108,14 @@ async function order(action) {
   const report = (text, className) => Object.assign(element("outcome"), { textContent: `${what}: ${text}`, className });
   report("waiting", "dim");
   try {
-    const answer = await fetch("live/order", {
-      method: "POST",
-      headers: { "content-type": "application/json" },
-      body: JSON.stringify({ action, member, partition }),
-      signal: AbortSignal.timeout(30_000),
-    });
-    report((await answer.json()).message, answer.ok ? "good" : "bad");
+    const { status, value } = await post("order", { action, member, partition });
+    report(value.message, { 200: "good", 202: "warn" }[status] ?? "bad");
   } catch {
     report("outcome unknown: the sidecar did not answer", "bad");
   }
 }
 
-for (const button of document.querySelectorAll("#controls button")) button.onclick = () => order(button.value);
+for (const button of buttons) button.onclick = () => order(button.value);
+setInterval(() => keepingControlsStill(showAge), 250);
 document.addEventListener("visibilitychange", connect);
 connect();

@@ -1,4 +1,4 @@
-"""The data of the live page's map: each partition's owner, load and move."""
+"""The data of the live page's map: each partition's owner, load, move and pin."""
 
 from __future__ import annotations
 
@@ -23,8 +23,12 @@ def partition_map(table: Table, traffic: admin_pb2.GetTrafficReply) -> dict[str,
     A shade is the square root of a load relative to `heaviest`, so that light loads stay visible.
     """
     owning = {*table.owner, *table.target}
+    names = {
+        each: record.name
+        for each, record in table.members.items()
+        if each in owning or not record.router_only
+    }
     # Sort by length first, so that "m2" comes before "m10".
-    names = {each: record.name for each, record in table.members.items() if each in owning}
     members = sorted(names, key=lambda each: (len(names[each]), names[each]))
     position = {member: at for at, member in enumerate(members)}
     loads = _loads(table.partitions, traffic)
@@ -33,6 +37,7 @@ def partition_map(table: Table, traffic: admin_pb2.GetTrafficReply) -> dict[str,
         "members": [names[each] for each in members],
         "owners": [position.get(owner, -1) for owner in table.owner],
         "targets": {at: position[each] for at, each in enumerate(table.target) if each},
+        "pins": sorted(table.pins),
         "shades": [round(SHADES * math.sqrt(each / heaviest)) if each else 0 for each in loads],
         "heaviest": heaviest,
         "unit": _UNITS[table.policy.load_by],

@@ -1,4 +1,4 @@
-"""Routes below `/live/`: style sheet, script, server-sent events and commands.
+"""Routes below `/live/`: style sheet, script, server-sent events, lookups and commands.
 
 The events contain application keys, so they are served only to local clients. Traffic is measured
 only while the page has viewers.
@@ -22,6 +22,7 @@ from parti_shard.errors import PartiError
 from parti_sidecar.app_api.table_messages import table_of
 from parti_sidecar.http_api.live.cluster_page import ClusterPage
 from parti_sidecar.http_api.live.controls import Controls
+from parti_sidecar.http_api.live.lookup import Lookup
 from parti_sidecar.http_api.live.markup import asset, parts
 from parti_sidecar.http_api.live.moves import LastMoves
 from parti_sidecar.http_api.live.partition_map import partition_map
@@ -30,6 +31,7 @@ from parti_sidecar.traffic.survey import Survey
 
 EVERY_S: Final = 1.0
 VIEWERS_MAX: Final = 16
+_SCRIPTS: Final = ("page.js", "entities.js", "escapes.js", "lookup.js", "map.js", "shared.js")
 _COMPACT: Final = (",", ":")
 
 
@@ -48,6 +50,7 @@ class LivePage:
         self._page = page
         self._survey = survey
         self._controls = Controls(sidecar, enabled=controls)
+        self._lookup = Lookup(sidecar)
         self._moves = LastMoves()
         self._building = asyncio.Lock()
         self._event = b""
@@ -58,11 +61,9 @@ class LivePage:
     def routes(self) -> Routes:
         return {
             "/live/page.css": {"GET": _file("page.css", "text/css")},
-            "/live/page.js": {"GET": _file("page.js", "text/javascript")},
-            "/live/entities.js": {"GET": _file("entities.js", "text/javascript")},
-            "/live/escapes.js": {"GET": _file("escapes.js", "text/javascript")},
-            "/live/map.js": {"GET": _file("map.js", "text/javascript")},
+            **{f"/live/{name}": {"GET": _file(name, "text/javascript")} for name in _SCRIPTS},
             "/live/events": {"GET": self._watch},
+            "/live/lookup": {"POST": self._lookup.answer},
             "/live/order": {"POST": self._controls.answer},
         }
 
@@ -94,17 +95,19 @@ class LivePage:
             self._viewers -= 1
 
     async def _new_event(self) -> bytes:
-        traffic, moves, cells = admin_pb2.GetTrafficReply(), [], None
+        traffic, moves, cells, epochs = admin_pb2.GetTrafficReply(), [], None, 0
         with suppress(PartiError):  # not in a cluster yet; the page shows that
             traffic = await self._survey.cluster()
             moves = await self._moves.of(table_of(self._sidecar))
             cells = partition_map(table_of(self._sidecar), traffic)
+            epochs = sum(table_of(self._sidecar).epoch)
         total = traffic.total
         rates = {"sent": total.sent_per_s, "failed": sum(total.failed_per_s.values())}
         data = {
             "parts": parts(self._page(), traffic, moves, wall_clock_unix_ms()),
             "rates": rates if total.measured_ms else None,
             "map": cells,
+            "epochs": epochs,  # changes whenever another worker gets a partition
             "controls": self._controls.enabled,
         }
         return f"data: {json.dumps(data, separators=_COMPACT)}\n\n".encode()
