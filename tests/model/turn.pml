@@ -22,7 +22,7 @@ mtype:guard = {
   token_advances,     /* ONCE    _commit               token-not-advanced */
   receipt_checked,    /* ONCE    Repeats.first_answer  receipt-ignored */
   receipt_saved,      /* ONCE    _merged               receipt-not-saved */
-  receipts_loaded,    /* ONCE    Holdings._take        receipts-not-read */
+  receipts_loaded,    /* ONCE    HeldPartitions._take        receipts-not-read */
   answer_waits,       /* ONCE    Turns.locked          answered-before-commit */
   repeat_waits,       /* ONCE    Repeats.answer_again  repeat-before-commit */
   repeat_fails_too,   /* ONCE    until_saved           lost-turn-answers-repeat */
@@ -115,7 +115,7 @@ inline abandon_write() {
   late.state = me.sent.state; late.turns = me.sent.turns
 }
 inline end_commit() { me.commit = no_commit; me.doubt = false; clear(me.sent) }
-inline drop() {                         /* Holdings.release */
+inline drop() {                         /* HeldPartitions.release */
   me.holding = idle; me.token = 0; me.state = 0; me.loaded = false; me.receipts = 0; me.queued = 0
 }
 inline lose_commit() {                  /* Committer._lost. A repeat is only given back. */
@@ -168,7 +168,7 @@ inline set_fence() {                    /* Store.take */
 
 proctype Worker(bit o) {
 end: do
-  /* Holdings._take sets the fence, and only then reads. It is repeated after a lost commit. */
+  /* HeldPartitions._take sets the fence, and only then reads. It is repeated after a lost commit. */
   :: d_step { me.holding == idle && MAY_TAKE -> set_fence(); me.holding = taking; me.token = db.token }
   :: d_step { me.holding == taking ->
        me.holding = held; me.receipts = (KEPT(receipts_loaded) -> db.receipts : 0) }

@@ -17,6 +17,7 @@ from pathlib import Path
 from tests.mutants.gate import Fate, GateError, Verdict, format_verdict, judge_all
 from tests.mutants.mutant import Mutant
 from tests.mutants.table import FAST, MUTANTS
+from tests.released.programs import LAST_RELEASE
 from tests.short_run import affected_mutants, changed_files
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -34,7 +35,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return 2
         mutants = [known[name] for name in options.names]
     if options.changed:
-        mutants = affected_mutants(mutants, changed_files())
+        mutants = affected_mutants(mutants, changed_files(LAST_RELEASE))
     if options.list:
         for mutant in mutants:
             print(f"{mutant.name}: {mutant.breaks}{_numbers(mutant)}")

@@ -1,7 +1,7 @@
 """Three members under load in virtual time, with the product's default limits.
 
 The routers, the frames between members and the Python client's queue are the product's own. The
-worker is a model of the rule in `docs/reference/protocol.md`, around the product's `Backlog`.
+worker is a model of the rule in `docs/sdk-authors/protocol.md`, around the product's `Backlog`.
 There is no Raft, and no fault: `tests/sim` has those.
 """
 

@@ -21,7 +21,7 @@ from parti.entities._runtime import database_health
 from parti.entities._runtime.database_check import DatabaseCheck
 from parti.entities.stores.sqlite import MemoryStore
 from parti_host.host import Host
-from parti_http1.dialling import Endpoint
+from parti_http1_client.dialling import Endpoint
 from parti_proto import app_pb2
 from parti_shard.messages.batches import WorkerInput
 from tests.overload.judge import ANSWERED, FAILED, REFUSED, UNKNOWN

@@ -81,8 +81,28 @@ def run_with(kind, scenario):
             async with (queue := kind()).serving():
                 return await scenario(queue)
 
-    with patch.object(logging.getLogger("parti.worker"), "disabled", new=True):
+    with (
+        patch.object(logging.getLogger("parti.worker"), "disabled", new=True),
+        patch.object(asyncio.events, "TimerHandle", _OrderedTimer),
+    ):
         return run_virtual(main())
+
+
+class _OrderedTimer(asyncio.TimerHandle):
+    """Timers of the same moment run in the order of their creation.
+
+    In asyncio, that order depends on the other timers. Timeouts alone would then reorder the
+    handlers' ends, and a protected run could not be compared with its plain run.
+    """
+
+    _numbers = itertools.count()
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        self.order = self.when(), next(self._numbers)
+
+    def __lt__(self, other):
+        return self.order < other.order
 
 
 class Queue:

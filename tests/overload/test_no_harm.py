@@ -73,6 +73,14 @@ def test_a_long_backlog_of_an_entity_that_fits_is_served_whole_and_in_order():
 
 
 @pytest.mark.slow
+def test_timeouts_do_not_reorder_handlers_that_end_together():
+    queue = queues.HttpWorker
+    case = harm.fitting(random.Random(27010500676), queue.slots, partial(queues.play, queue))
+    queues.play(queue, case.callers)
+    case.check(queue)
+
+
+@pytest.mark.slow
 def test_the_cases_for_go_and_typescript_are_current():
     assert cases.PATH.read_text() == cases.text(), "run: python -m tests.overload.cases"
 

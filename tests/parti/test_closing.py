@@ -59,8 +59,9 @@ async def test_a_store_that_outlives_its_client_opens_nothing(sidecar: FakeSidec
     async with Client(sidecar.address) as client:
         store = client.kv
         await store.put("k", "v")
+        await store.get("k", stale=True)
     before = asyncio.all_tasks()
-    for asking in (store.get("k"), store.put("k", "w")):
+    for asking in (store.get("k"), store.get("k", stale=True), store.put("k", "w")):
         with pytest.raises(NotExecuted, match="the client is closed"):
             await asking
     assert asyncio.all_tasks() <= before

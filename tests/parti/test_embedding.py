@@ -164,7 +164,8 @@ def thread_names():
 before = thread_names()
 with parti.SyncClient() as client:
     client.send(key="k")
-    of_grpc = thread_names() - before
+    # From Python 3.14 on, its own threads have their names here too.
+    of_grpc = thread_names() - before - {each.name[:15] for each in threading.enumerate()}
 forks._ENDS_WITHIN_S = 30
 
 def sleep(seconds):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import bisect
 import contextlib
 import os
 import random
@@ -22,6 +23,7 @@ from parti._items.runs import Job, Run
 from parti._kv.client import Kv
 from parti._serving import owned_partition
 from parti.testing import FakeSidecar
+from parti_common.formats.items import fields_of
 from tests.feeds.database import Database
 from tests.manual.pages import ROOT, blocks
 
@@ -430,3 +432,29 @@ async def test_an_item_with_an_unreadable_value_fails_until_it_is_added_again(
     assert "a" not in app.running
     await app.items.add("a")
     await eventually(lambda: "a" in app.running)
+
+
+@pytest.mark.slow
+async def test_stored_data_of_any_depth_is_read_whole_or_its_item_fails(
+    app: App, eventually: Eventually, monkeypatch
+) -> None:
+    def is_readable(levels: int) -> bool:
+        return fields_of(stored(levels).encode()) is not None
+
+    def stored(levels: int) -> str:
+        return '{"data":' + "[" * levels + "]" * levels + "}"
+
+    failed = set()
+    monkeypatch.setattr(Job, "failed", lambda _job, item, _error: failed.add(item.name))
+    # The worker's stack has another depth than this test's, so its edge is only near this one.
+    edge = bisect.bisect(range(100_000), False, key=lambda x: x > 0 and not is_readable(x))
+    names = {f"deep-{levels:06}": levels for levels in (201, *range(edge - 30, edge + 70))}
+    for name, levels in names.items():
+        await app.client.kv.put(f"parti/items/tenants/{name}", stored(levels))
+    await eventually(lambda: failed | app.running.keys() == names.keys())
+    assert "deep-000201" in app.running
+    for item in app.started:
+        levels, data = 1, item.data
+        while data:
+            levels, data = levels + 1, data[0]
+        assert levels == names[item.name]

@@ -74,8 +74,7 @@ async def test_callers_and_workers_of_both_releases_convert_each_value_once(prog
                 await ask("last", 1, f"van().drive({MILES})")
                 # Receipts of version 1 by the release and by today's, and of the release's 2.
                 repeats = [await ask("today", 2, f"van(call_id='{x}').drive({KM})") for x in "134"]
-                assert repeats[::2] == [KM, KM]
-                assert repeats[1] == KM if release == "last" else "other arguments" in repeats[1]
+                assert repeats == [KM] * 3
         async with worker("today", 2, days=2):
             while (noted := await ask("today", 2, "van().noted()")).count(",") < 2 * count - 1:  # noqa: ASYNC110
                 await asyncio.sleep(0.05)

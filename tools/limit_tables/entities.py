@@ -5,6 +5,9 @@ from __future__ import annotations
 from parti import _limits as sdk
 from parti.entities import _limits as entities
 from parti.entities._runtime.hello import HELLO_BYTES_MAX
+from parti.entities.stores._pages import PAGE_BYTES
+from parti.entities.stores._scan import PAGE_ROWS
+from parti_common.formats.nesting import NESTING_LEVELS_MAX
 from parti_host import limits as host
 from tools.limit_tables.rows import (
     ENTITY_TEST,
@@ -15,6 +18,7 @@ from tools.limit_tables.rows import (
 
 _TURN_FAILS = "The turn fails."
 _FAILURE_LOGS = "parti/entities/test_failure_logs.py"
+_NESTING = "parti/entities/test_nesting.py::test_"
 _RETRIED = "The SDK waits and tries again."
 
 _HELD_MAX = entities.COMMON_CREDITS - entities.CREDITS_PER_DEPTH * (entities.DEPTH_MAX + 1)
@@ -43,6 +47,14 @@ ENTITIES = (
         size(entities.EXACT_BYTES_MAX),
         _TURN_FAILS,
         "parti/entities/test_boundaries.py::test_a_state_with_its_exact_forms_has_a_limit",
+    ),
+    row(
+        "Nesting in a state, an argument, a result or an entry of a log",
+        f"{NESTING_LEVELS_MAX} levels",
+        "It is refused, like a circular value. Python refuses it only once it reaches the "
+        "interpreter's recursion limit.",
+        f"{_NESTING}a_value_at_the_limit_works_in_every_place",
+        f"{_NESTING}a_deeper_value_is_refused_only_by_the_name_of_the_limit",
     ),
     row(
         "The `version` of a class; one less if it has logs",
@@ -179,6 +191,13 @@ ENTITIES = (
         "The worker logs a warning. Each release counts as raising a version, and some shared "
         "methods can wait behind turns.",
         "parti/entities/test_many_kinds.py::test_a_worker_with_many_kinds_serves",
+    ),
+    row(
+        "A page of rows that `export` or `check` reads from the database",
+        f"{PAGE_ROWS} rows, or up to the row that reaches {size(PAGE_BYTES)}",
+        "The next page has the rest. Filling a query table has the same limit of bytes.",
+        "parti/entities/test_scan_pages.py::"
+        "test_pages_of_states_and_reminders_end_at_the_limit_of_bytes",
     ),
 )
 

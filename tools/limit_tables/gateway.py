@@ -6,8 +6,8 @@ from parti_common.formats import gateway_routes
 from parti_gateway import limits as gateway
 from parti_gateway.links.socket_link import HANDSHAKE_S
 from parti_gateway.owner import grpc_pool
-from parti_http1.health import FAILURES_MAX
-from parti_http1.pool import SPENT_MAX, SPENT_MS
+from parti_http1_client.health import FAILURES_MAX
+from parti_http1_client.pool import SPENT_MAX, SPENT_MS
 from parti_sidecar.gateway.server import PROBE_TIMEOUT_S
 from tools.limit_tables.rows import (
     BOUNDARY_TEST,
@@ -62,7 +62,7 @@ GATEWAY = (
         "Unused connections that stay open after an event stream, also at an HTTP worker",
         f"{SPENT_MAX}, each for {span(SPENT_MS)}",
         "The oldest is closed.",
-        "parti_http1/test_pool.py::test_beyond_the_limit_the_oldest_spent_connection_is_closed",
+        "parti_http1_client/test_pool.py::test_beyond_the_limit_the_oldest_spent_connection_is_closed",
     ),
     row(
         "Connections and gRPC calls of clients",

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from parti import _limits as sdk
 from parti_common.streams.frame_stream import WRITE_STALL_MS
-from parti_http1.connection import HEAD_BYTES_MAX as WORKER_HEAD_BYTES_MAX
-from parti_http1.health import FAILURES_MAX
+from parti_http1_client.connection import HEAD_BYTES_MAX as WORKER_HEAD_BYTES_MAX
+from parti_http1_client.health import FAILURES_MAX
 from parti_shard.limits import STREAM_WINDOW_BYTES
 from parti_shard.owner.reported_load import AMOUNT_MAX
 from parti_shard.senders import SENDERS_MAX
@@ -120,7 +120,7 @@ MESSAGES = (
         "test_a_worker_that_ignores_its_window_loses_only_that_stream",
     ),
     row(
-        "Streams of SDK clients and workers at one sidecar; a client has one or two",
+        "Streams of SDK clients and workers at one sidecar; a client has up to three",
         setting("client_streams_max", f"{Connections().client_streams:,}") + FEW_FILES,
         f"{OVERLOADED}. The SDK connects again, and a call that times out names the refusal.",
         "process/limits/test_open_files.py::"

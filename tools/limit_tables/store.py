@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from parti import _limits as sdk
 from parti_common.formats import items
+from parti_common.formats.nesting import NESTING_LEVELS_MAX
 from parti_common.text.yaml_aliases import EXPANDED_BYTES_MAX, EXPANSION_MAX
+from parti_common.text.yaml_loader import DEPTH_MAX
 from parti_kv import limits as kv
 from parti_shard.kv import access
 from parti_sidecar.admin_api import backups
@@ -136,6 +138,14 @@ ITEMS = (
         "It is refused.",
         f"{SIDECAR_TEST}[item data]",
     ),
+    row(
+        "Nesting in its data",
+        f"{NESTING_LEVELS_MAX} levels",
+        "It is refused, like circular data. An item that is stored with deeper data runs with all "
+        "of it, or fails if its worker cannot read it.",
+        "parti/entities/test_nesting.py::test_the_data_of_an_item_has_the_same_limit",
+        "parti/test_items.py::test_stored_data_of_any_depth_is_read_whole_or_its_item_fails",
+    ),
     row("The items in one HTTP request", items.BATCH_ITEMS, "413", f"{SIDECAR_TEST}[http items]"),
     row(
         "The items that a PartiCluster declares",
@@ -149,5 +159,11 @@ ITEMS = (
         f"{size(EXPANDED_BYTES_MAX)}, or {EXPANSION_MAX} times its own size if that is more",
         "The command refuses the file.",
         "parti_common/text/test_yaml_aliases.py::test_aliases_expand_up_to_the_limit",
+    ),
+    row(
+        "Nesting in such a YAML file",
+        f"{DEPTH_MAX} levels, or fewer if Python's recursion limit is reached first",
+        "The command refuses the file.",
+        "parti_common/text/test_yaml_loader.py::test_nesting_is_accepted_up_to_the_limit",
     ),
 )

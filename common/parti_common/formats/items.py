@@ -10,6 +10,7 @@ import json
 import re
 from typing import Any, Final, NamedTuple
 
+from parti_common.formats.nesting import NESTING_LEVELS_MAX, TOO_DEEP
 from parti_common.text.user_input import trimmed
 
 PREFIX: Final = b"parti/items/"
@@ -93,15 +94,34 @@ def value_of(item: ItemSpec) -> bytes:
         fields["data"] = item.data
     if not fields:
         return _PLAIN
-    value = json.dumps(fields, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+    try:
+        value = json.dumps(
+            fields, ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")
+        ).encode()
+    except RecursionError:
+        raise ValueError(f"the data of {item.name!r} {TOO_DEEP}") from None
     if len(value) > VALUE_BYTES_MAX:
         text = f"the data of {item.name!r} takes {len(value)} bytes, the limit is {VALUE_BYTES_MAX}"
         raise ValueError(text)
+    if len(value) > 2 * NESTING_LEVELS_MAX and _is_too_deep(item.data):
+        raise ValueError(f"the data of {item.name!r} {TOO_DEEP}")
     return value
 
 
+def _is_too_deep(data: Any) -> bool:
+    parts = [data]
+    for _ in range(NESTING_LEVELS_MAX + 1):
+        if not (level := [x for x in parts if isinstance(x, dict | list | tuple)]):
+            return False
+        parts = [y for x in level for y in (x.values() if isinstance(x, dict) else x)]
+    return True
+
+
 def fields_of(value: bytes) -> dict[str, Any] | None:
-    """Return the fields of a stored item, or None if it is neither empty nor a JSON object."""
+    """Return the fields of a stored item, or None if it cannot be read as a JSON object.
+
+    An empty value has no fields. Data beyond the limit of nesting is read if Python can.
+    """
     try:
         fields = {} if value in (_PLAIN, b"") else json.loads(value.decode())
     except (ValueError, RecursionError):
@@ -111,7 +131,11 @@ def fields_of(value: bytes) -> dict[str, Any] | None:
 
 def read_item(name: bytes, value: bytes) -> ItemSpec:
     """Decode a stored item. Any client can write the key, so invalid fields get their defaults."""
-    fields = fields_of(value) or {}
+    return item_of(name, fields_of(value) or {})
+
+
+def item_of(name: bytes, fields: dict[str, Any]) -> ItemSpec:
+    """Return the item that has these stored fields."""
     weight = fields.get("weight")
     if type(weight) is not int or not 1 <= weight <= WEIGHT_MAX:
         weight = 1

@@ -141,8 +141,8 @@ class Client:
             kind: a subclass of `Entity`.
             key: the entity's key.
             call_id: an idempotency key for retries of your own. Calling the same method of the
-                same entity with the same id returns the first result and does not run again. That
-                also holds if its arguments differ, which makes the worker log a warning.
+                same entity with the same id returns the first result and does not run again. With
+                other arguments, the call is rejected with the reason `CONFLICT`.
             timeout: seconds allowed for each call.
             headers: sent with each call beside the current trace; the method's `self.headers`.
         """

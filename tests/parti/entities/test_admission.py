@@ -27,41 +27,41 @@ class Worker:
     """The admission of a worker whose shared calls never end, behind a real owner."""
 
     def __init__(self):
-        self._holdings = {
+        self._partitions = {
             n: SimpleNamespace(subscriptions=0, held_credits=0) for n in range(PARTITIONS)
         }
-        self._held = HeldCredits(self._holdings)
+        self._held = HeldCredits(self._partitions)
         self._subscriptions = Subscriptions(self._held)
-        self._cells, self._ids, self._stack = {}, itertools.count(1), ExitStack()
+        self._entities, self._ids, self._stack = {}, itertools.count(1), ExitStack()
         self._admitted = []  # the partition and key of each call
         self.calls = 0
 
-    def _cell(self, kind, partition, key):
-        name, holding = (kind, f"{partition}/{key}"), self._holdings[partition]
+    def _loaded(self, kind, partition, key):
+        name, holding = (kind, f"{partition}/{key}"), self._partitions[partition]
         new = SimpleNamespace(id=name, holding=holding, shared_calls=0, subscriptions=0)
-        return self._cells.setdefault(name, new)
+        return self._entities.setdefault(name, new)
 
     def subscribe(self, partition, key):
         with suppress(BusyError):
-            cell = self._cell("A", partition, key)
-            self._stack.enter_context(self._subscriptions.slot(cell, 0, fan_out=False))
+            loaded = self._loaded("A", partition, key)
+            self._stack.enter_context(self._subscriptions.slot(loaded, 0, fan_out=False))
             self._admitted.append((partition, key))
 
     def call(self, depth, kind, partition, key):
         """Return whether a shared call is admitted, by the steps of `SharedCalls.call`."""
-        cell, free = self._cell(kind, partition, key), limits.PLACES * (depth + 1) - self.calls
+        loaded, free = self._loaded(kind, partition, key), limits.PLACES * (depth + 1) - self.calls
         if free <= 0:
             return False
         try:
             with ExitStack() as stack:
-                self._held.take(cell, depth)
-                stack.callback(self._held.give_back, cell)
-                check_shared_room(cell, depth, free - 1)
+                self._held.take(loaded, depth)
+                stack.callback(self._held.give_back, loaded)
+                check_shared_room(loaded, depth, free - 1)
                 self._stack.push(stack.pop_all())
         except BusyError:
             return False
         self.calls += 1
-        cell.shared_calls += 1
+        loaded.shared_calls += 1
         self._admitted.append((partition, key))
         return True
 
@@ -122,11 +122,11 @@ def test_calls_that_are_spread_over_the_partitions_get_all_places():
 def test_ended_calls_leave_nothing_counted():
     held = HeldCredits({})
     holding = SimpleNamespace(held_credits=0)
-    cells = [SimpleNamespace(id=("A", key), holding=holding) for key in "aabacb"]
-    for cell in cells:
-        held.take(cell, 0)
-    for cell in cells:
-        held.give_back(cell)
+    entities = [SimpleNamespace(id=("A", key), holding=holding) for key in "aabacb"]
+    for loaded in entities:
+        held.take(loaded, 0)
+    for loaded in entities:
+        held.give_back(loaded)
     assert vars(held) == vars(HeldCredits({}))
     assert not holding.held_credits
 
@@ -134,9 +134,11 @@ def test_ended_calls_leave_nothing_counted():
 @pytest.mark.parametrize("obstacle", ["", "unsaved", "dropped", "ending", "unleased", "late"])
 async def test_a_read_skips_its_wait_only_if_that_would_end_immediately(obstacle):
     unsaved = SimpleNamespace(outcome=asyncio.Future) if obstacle == "unsaved" else None
-    cell = SimpleNamespace(unsaved=unsaved, holding=SimpleNamespace(dropped=obstacle == "dropped"))
+    loaded = SimpleNamespace(
+        unsaved=unsaved, holding=SimpleNamespace(dropped=obstacle == "dropped")
+    )
     message = SimpleNamespace(ending=obstacle == "ending", remaining=float(obstacle != "late"))
-    request = SimpleNamespace(cell=cell, message=message)
+    request = SimpleNamespace(loaded=loaded, message=message)
     admission = Admission(None, None, lambda: obstacle != "unleased", None)
     with closing(admission.until_readable(request)) as wait:
         try:

@@ -99,10 +99,10 @@ async def test_turns_that_never_await_are_not_reported(box, reports, monkeypatch
 )
 def test_an_entity_is_reported_once_it_has_mostly_awaited_for_a_second(samples, reported):
     """Each letter is a sample that finds the entity's turn awaiting."""
-    cell, kinds = Mock(id=("A", "a"), turns=2), {"A": Mock(methods={"read": Mock(shared=True)})}
+    loaded, kinds = Mock(id=("A", "a"), turns=2), {"A": Mock(methods={"read": Mock(shared=True)})}
     seen = []
     turns = AwaitingTurns(kinds, lambda _keys: seen.append(position))
-    turns.watch(cell, b"a")
+    turns.watch(loaded, b"a")
     for position, sample in enumerate(samples):  # noqa: B007 - the report reads it
-        turns.record({cell} if sample == "a" else set())
+        turns.record({loaded} if sample == "a" else set())
     assert seen == reported

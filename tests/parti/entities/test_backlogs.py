@@ -66,8 +66,8 @@ async def test_a_backlog_hides_nothing_in_a_store_that_ignores_filters(box, stor
 async def test_tells_keep_their_order_when_their_messages_time_out(box, monkeypatch):
     monkeypatch.setattr(limits, "DUE_MESSAGE_TIMEOUT_S", 0.2)
     await box.entity(Sender, "s").flood("a")
-    cells = box.worker._calls.holdings.of(0).cells
-    await until(lambda: ("Log", "a") in cells and cells["Log", "a"].users > 1)
+    entities = box.worker._calls.partitions.of(0).entities
+    await until(lambda: ("Log", "a") in entities and entities["Log", "a"].users > 1)
     monkeypatch.undo()
     GATES["g"].open.set()
     await box.worker.settle(90)

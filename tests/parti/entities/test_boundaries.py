@@ -18,7 +18,7 @@ from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
 from parti_host.limits import MANIFEST_BYTES_MAX
 from parti_host.manifest import fetch_manifest
-from parti_http1.dialling import Endpoint
+from parti_http1_client.dialling import Endpoint
 from parti_sidecar.http_api.entities.requests import ID_BYTES_MAX
 from tests.parti.entities.kinds import GATES, Log
 from tests.parti_host.hosted import call_route

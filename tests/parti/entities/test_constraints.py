@@ -155,3 +155,23 @@ async def test_each_place_refuses_a_new_violation_and_a_saved_one_stays():
             with pytest.raises(parti.HandlerFailed, match="cannot have"):
                 await entity.put(place, -1)
             assert await entity.put(place, 1) == [-1, 1]
+
+
+@pytest.mark.slow
+async def test_a_default_that_violates_its_constraint_does_not_prevent_a_deletion():
+    class User(parti.Entity):
+        age: PositiveInt = 0
+
+        async def put(self, age: int, *, replaces: bool = False) -> int:
+            if replaces:
+                self.erase_entity()
+            self.age += age
+            return self.age
+
+    async with Sandbox(User) as box:
+        user = box.entity(User, "k")
+        assert await user.put(30) == 30
+        for age, replaces in ((-30, False), (-1, True)):
+            with pytest.raises(parti.HandlerFailed, match="cannot have"):
+                await user.put(age, replaces=replaces)
+        assert await user.put(0, replaces=True) == 0

@@ -81,6 +81,26 @@ async def test_a_restore_is_reported_and_undoes_states_and_answers(
     assert f"lost at least {lost} confirmed commits" in caplog.text
 
 
+@pytest.mark.slow
+@on_sqlite
+async def test_a_failover_just_after_a_take_gives_the_next_owner_a_higher_serial(store, tmp_path):
+    primary, standby = tmp_path / "entities.db", tmp_path / "standby.db"
+
+    async def last_to_be_replicated(real):
+        taken = await real()
+        copy(primary, standby)
+        return taken
+
+    async with Sandbox(Counter, store=store, partitions=1) as box:
+        store.once["take"], serials = last_to_be_replicated, []
+        for _ in range(2):
+            await box.move("a")
+            await box.entity(Counter, "a").read()
+            serials.append(box.worker._calls.partitions.of(0).serial)
+            copy(standby, primary)
+        assert serials[0] < serials[1]
+
+
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("event", ["commit during check", "adoption", "late take", "other cluster"])
 async def test_other_changes_of_a_fence_are_no_loss(store, caplog, event):

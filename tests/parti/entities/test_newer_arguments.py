@@ -65,7 +65,9 @@ def test_an_empty_container_is_a_default_and_a_computed_value_is_none():
 
 
 def test_a_subclass_that_the_worker_lacks_is_refused():
-    args, _, exact, members = method(Order).write([type("Refund", (Order,), {})(1)], {})
+    refund = type("Refund", (Order,), {})(1)
+    assert type(received(Order, Order, refund)) is type(refund)
+    args, _, exact, members = method(Order).write([refund], {})
     exact = {at: form.replace(b"Refund", b"Rebate") for at, form in exact.items()}
     with pytest.raises(TypeError, match="Rebate"):
         method(Order).read(Call("Shop.place", args, exact=exact, members=members), msgpack=True)
@@ -73,6 +75,7 @@ def test_a_subclass_that_the_worker_lacks_is_refused():
 
 def test_a_further_position_of_a_struct_is_not_dropped():
     old, new = (msgspec.defstruct("Row", [*x], array_like=True) for x in ("a", "ab"))
+    assert received(old, old, old(1)) == old(1)
     with pytest.raises(NewerArgumentsError):
         received(old, new, new(1, 2))
 

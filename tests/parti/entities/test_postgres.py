@@ -169,7 +169,8 @@ async def test_a_role_that_may_not_update_the_schema_starts_once_the_file_has_ru
     await execute(url, sql)
     async with opened(restricted) as store:
         write = Write(FENCE, calls={b"x" * 32: (9, b"digest", b"answer")})
-        assert (await store.commit([write]), await store.begin()) == ({FENCE.token}, 1)
+        assert await store.commit([write]) == {FENCE.token}
+        assert (await store.take("c", [FENCE])).serial == 1
         await store.prune(10)
 
 

@@ -86,6 +86,7 @@ def test_an_option_that_cannot_be_honored_is_rejected_at_the_start(query, cause)
         ("u@db/shop", "database", "shop", "other"),
         ("u@db/", "dbname", "", "shop"),
         ("u@db/shop", "user", "u", "v"),
+        ("u:se%23cret@db/shop", "password", "se%23cret", "secret"),
         ("u:se%2Fcret@db/shop", "password", "se/cret", "secret"),
     ],
 )

@@ -127,6 +127,39 @@ async def test_a_reader_gets_the_second_run_after_a_crash(
     assert (await saved(box), RUNS) == (second.split(), {"begun": 2})
 
 
+async def leave_during_a_lookup(box: Sandbox, chunks: AsyncIterator[object], users: int) -> None:
+    entities = box.worker._calls.partitions.of(box.sidecar.partition_of("k")).entities
+    reading = asyncio.ensure_future(anext(chunks))
+    await until(lambda: ("Chat", "k") in entities and entities["Chat", "k"].users == users)
+    reading.cancel()
+    await asyncio.wait({reading})
+    await box.entity(Chat, "other").read()  # the cancellation has arrived before this call
+
+
+@pytest.mark.parametrize("lookup_of", ["its id", "an earlier call"])
+async def test_a_turn_whose_reader_leaves_during_a_lookup_runs_in_its_place(box, store, lookup_of):
+    SCRIPTS[:], gate, calls = ["a b"], store.hold_call("kept"), []
+    if lookup_of == "an earlier call":
+        calls.append(asyncio.ensure_future(box.entity(Chat, "k", call_id="0").add("first")))
+        await gate.reached.wait()
+    expected = [*["first"] * len(calls), "a", "b", "last"]
+    chat = box.entity(Chat, "k", call_id=None if calls else "1")
+    await leave_during_a_lookup(box, chat.ask([]), len(calls) + 1)
+    calls.append(asyncio.ensure_future(box.entity(Chat, "k").add("last")))
+    gate.open.set()
+    await asyncio.gather(*calls)
+    assert (await saved(box), RUNS) == (expected, {"begun": 1})
+
+
+async def test_a_reader_that_leaves_during_its_lookup_does_not_stay_with_a_run(box, store):
+    await leave_after_b(box)
+    gate = store.hold_call("kept")
+    await leave_during_a_lookup(box, ask(box), 2)
+    gate.open.set()
+    await until(lambda: box.sidecar.running_count == 0)
+    GATES["@g"].open.set()
+
+
 async def test_a_move_waits_for_a_run_without_readers(box: Sandbox) -> None:
     last_id, partition = await leave_after_b(box), box.sidecar.partition_of("k")
     moving = asyncio.create_task(box.move("k"))

@@ -24,8 +24,8 @@ async def test_a_queued_turn_does_not_begin_without_the_lease(box: Sandbox) -> N
     await GATES["1"].reached.wait()
     GATES["2"].open.set()
     rest = gather(log.add_slowly("2"), log.add("3"))
-    cells = box.worker._calls.holdings.of(box.sidecar.partition_of("a")).cells
-    await until(lambda: cells["Log", "a"].users == 3)
+    entities = box.worker._calls.partitions.of(box.sidecar.partition_of("a")).entities
+    await until(lambda: entities["Log", "a"].users == 3)
     box.sidecar.set_lease(-1_000)
     await until(lambda: attachment.runners.lease_until_ms < boottime_ms())
     GATES["1"].open.set()

@@ -147,7 +147,7 @@ class Run:
     async def _call(self) -> bool:
         """Call the item's function; return False if it raised."""
         if not self._is_valid:  # it would run without its data
-            text = "the item's stored value is no JSON object: add the item again"
+            text = "the stored value is no JSON object, or nested too deeply: add the item again"
             self._job.failed(self._item, ValueError(text))
             return False
         began_ms = boottime_ms()

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import json
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
 
@@ -17,7 +18,7 @@ from parti import _limits as limits
 from parti._items.runs import Item, Job, Run
 from parti._kv.values import Entry
 from parti._serving.owned_partition import OwnedPartition
-from parti_common.formats.items import fields_of, read_item
+from parti_common.formats.items import fields_of, item_of
 
 Read = Callable[[Sequence[bytes]], Awaitable[list[Entry | None]]]
 
@@ -66,11 +67,13 @@ class Share:
     def _settle(self, name: bytes, entry: Entry | None) -> None:
         item, version, is_valid = None, None, True
         if entry is not None:
-            spec = read_item(name, entry.value)
+            fields = fields_of(entry.value)
+            spec = item_of(name, fields or {})
+            text = None if fields is None else _text_of(spec.data)
+            is_valid = text is not None
             item = Item(spec.name, self._owned.partition, self._owned.epoch, spec.data)
-            is_valid = spec.data is not None or fields_of(entry.value) is not None
             # A weight change does not restart the item.
-            version = entry.created, repr(spec.data), is_valid
+            version = entry.created, text
         if (run := self._runs.get(name)) is not None:
             if run.version == version:
                 if run.interrupted:
@@ -94,3 +97,14 @@ class Share:
             if run.stopped:
                 del self._runs[name]
             self.recheck(name)
+
+
+def _text_of(data: object) -> str | None:
+    """Return a text by which to compare an item's data, or None if it is too deep for Python.
+
+    `repr` takes quadratic time in the depth, and Python 3.14 parses about 50,000 levels.
+    """
+    try:
+        return json.dumps(data, check_circular=False)
+    except RecursionError:
+        return None

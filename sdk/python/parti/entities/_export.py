@@ -1,6 +1,6 @@
 """Writes the entities of one kind as JSON lines, from one snapshot: as saved, or converted.
 
-Only a page of rows is in memory at a time, also of a long log. Like `parti entities show`, it
+Only a page of states and a page of entries are in memory at a time. Like `parti entities show`, it
 leaves out exact forms, which hold secrets in plain text.
 """
 
@@ -23,9 +23,10 @@ from parti.entities._model.logs import Bounds, Entry
 from parti.entities._model.saved_fields import SavedFields, take_lists
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.values.plain import pack, to_json, unpack
-from parti.entities._runtime.logs import ENTRY_KIND, Row
+from parti.entities._runtime.logs import Row
+from parti.entities._runtime.scanned_logs import ScannedLogs
 from parti.entities.stores import Saved
-from parti.entities.stores._scan import Scan, check_kind, described_versions, open_scan
+from parti.entities.stores._scan import check_kind, described_versions, open_scan
 
 _SDK_PREFIX: Final = "~parti."  # of the fields that the TypeScript SDK saves for itself
 
@@ -47,8 +48,9 @@ async def export_kind(
     """
     async with contextlib.aclosing(await open_scan(url, snapshot=True)) as scan:
         check_kind(kind, [name async for name in scan.kinds()], note)
-        export = _Export(scan, write, logs, current)
-        async for key, saved in scan.states(kind):
+        scanned = ScannedLogs(scan, None if current is None else current.logs)
+        export = _Export(scanned, write, logs, current)
+        async for key, saved in (scanned if logs else scan).states(kind):
             try:
                 await export.entity(key, saved)
             except OSError:  # of the database or the output
@@ -73,7 +75,7 @@ async def export_kind(
 class _Export:
     """Writes entities, and counts the versions that it has written."""
 
-    scan: Scan
+    scanned: ScannedLogs
     write: Output
     logs: bool
     current: Kind | None
@@ -101,8 +103,7 @@ class _Export:
     async def _log(self, name: str, log: Bounds | None, appended: list[Entry]) -> None:
         position = first = log.first if log else 0
         if log is not None:
-            after = log.key(first - 1) if first else log.id
-            async for _, saved in self.scan.states(ENTRY_KIND, after, log.key(log.end)):
+            async for _, saved in self.scanned.entries(log):
                 self._entry(name, Entry(*saved), position, first)
                 position += 1
             if position != log.end:

@@ -40,7 +40,7 @@ from parti.entities._runtime.code import Code, InterruptedCallError, RefusedErro
 from parti.entities._runtime.common import EntityCounts
 from parti.entities._runtime.nested_turns import id_for_calls
 from parti.entities._runtime.receipts import receipt_id
-from parti.entities._runtime.records import Cell, Effect
+from parti.entities._runtime.records import Effect, LoadedEntity
 from parti.entities._runtime.releases import RenamedError
 from parti.entities._runtime.worker import EntityWorker
 from parti.entities.stores import Saved, Store, store_at, store_from_file
@@ -49,7 +49,6 @@ __all__ = [
     "JSON_PLAN",
     "BusyError",
     "Call",
-    "Cell",
     "Code",
     "Cron",
     "Effect",
@@ -60,6 +59,7 @@ __all__ = [
     "EntriesDroppedError",
     "GiveBack",
     "InterruptedCallError",
+    "LoadedEntity",
     "Logs",
     "PartiError",
     "Plan",

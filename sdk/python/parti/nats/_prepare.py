@@ -117,7 +117,8 @@ async def _check_original(original: Server, source: Mapping[str, Any]) -> None:
         ) from None
     except (ApiError, ConnectionError) as error:
         raise SourceError(
-            f"cannot check whether a copy would empty stream {name}: {error}"
+            f"cannot check whether a copy would empty stream {name}: {error}; let this user "
+            "read the stream and its consumers, and try again"
         ) from None
     finally:
         await original.close()

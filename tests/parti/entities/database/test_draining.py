@@ -78,7 +78,7 @@ async def test_a_backlog_stays_within_its_budget(box, store, monkeypatch, seed):
     ]
     if seed % 2:
         rng.shuffle(tells)
-    queues, sizes = box.worker._calls.holdings.of(0).agenda.queues, []
+    queues, sizes = box.worker._calls.partitions.of(0).agenda.queues, []
 
     async def due(windows, now_ms):
         pages = await store.real.due(windows, now_ms)
@@ -128,7 +128,7 @@ async def test_tells_wait_for_a_slow_commit_but_calls_do_not(
     await until(lambda: box.sidecar.running_count == len(keys))
     call = asyncio.ensure_future(box.entity(Inbox, "live").take(0, ""))
     await until(lambda: ("live", 0) in BEGUN)
-    unsaved = sum(bool(x.unsaved) for x in box.worker._calls.holdings.of(0).cells.values())
+    unsaved = sum(bool(x.unsaved) for x in box.worker._calls.partitions.of(0).entities.values())
     commit.open.set()
     await call
     assert unsaved <= 11 + limits.DUE_STARTS_MAX
@@ -181,7 +181,7 @@ async def test_nothing_more_is_loaded_while_tells_wait_for_a_commit(box, store, 
     plant(box, store, [(str(n), 1) for n in range(50)])
     for _ in range(200):
         await asyncio.sleep(0)
-    loaded = len(box.worker._calls.holdings.of(0).agenda.queues)
+    loaded = len(box.worker._calls.partitions.of(0).agenda.queues)
     commit.open.set()
     assert loaded < 10
     await until(lambda: len(BEGUN) == 51)

@@ -102,14 +102,13 @@ async def test_expired_answers_are_deleted_without_the_standby(server, admin, ur
     assert server.sql(f"SELECT count(*) FROM {url.rpartition('=')[2]}.parti_receipt") == "0"
 
 
-@pytest.mark.parametrize("statement", ["commit", "take", "begin"])
+@pytest.mark.parametrize("statement", ["commit", "take"])
 async def test_an_absent_standby_holds_few_connections(server, admin, url, worker, statement):
     await worker.take("c", [FENCE])
     await execute(url, ANSWERS)
     call = {
         "commit": lambda _: worker.commit([WRITE]),
         "take": lambda _: worker.take("c", [FENCE]),
-        "begin": lambda _: worker.begin(),
     }[statement]
     async with absent_standby(server, admin):
         assert await abandon_until_refused(worker, admin, call) == ABANDONED_MAX

@@ -7,15 +7,16 @@ import math
 import random
 from collections import defaultdict
 
+import msgspec
 import pytest
 
 from parti.entities import _limits as limits
-from parti.entities._model.wire import read_call
+from parti.entities._model.wire import Call, read_call
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.agenda import Agenda, Room
 from parti.entities._runtime.due.scheduler import Scheduler
 from parti.entities._runtime.due.timetable import Timetable
-from parti.entities._runtime.records import Cell, Effect, Holding, due_row
+from parti.entities._runtime.records import Effect, HeldPartition, LoadedEntity, due_row
 from parti.entities.stores import Fence, Page
 from tests.parti.entities.kinds import Log
 from tests.parti_operator.virtual_time import now_ms, run_virtual
@@ -75,7 +76,7 @@ class World:
 
     def take(self, partition):
         fence = Fence(PARTITIONS, partition, 1, 0)
-        self.held[partition] = Holding(fence, PARTITIONS, None, now_ms(), self.agenda())
+        self.held[partition] = HeldPartition(fence, PARTITIONS, None, now_ms(), self.agenda())
         self.timetable.add(self.held[partition])
         self.changed.set()
 
@@ -103,7 +104,7 @@ class World:
                 else:
                     self.ran.append(self.rows.pop(name))
             holding.agenda.saved()
-            self.scheduler.saved(Effect(Cell(holding, ("K", "")), due=due))
+            self.scheduler.saved(Effect(LoadedEntity(holding, ("K", "")), due=due))
 
     async def store(self, sender, key, name, after_ms):
         """Save a row in a turn of the partition `sender`, by default that of the row."""
@@ -126,11 +127,11 @@ class World:
 
     async def send(self, key, payload, **_options):
         call = read_call(payload)
-        self.trace.append((now_ms(), key, call.bell_ms))
+        self.trace.append((now_ms(), key, call.hint_ms))
         await self.pause()
         holding = self.held.get(due_row(("K", key, ""), 0, b"", PARTITIONS).bucket)
-        if holding and call.bell_ms is not None:
-            self.scheduler.expect(holding, call.bell_ms)
+        if holding and call.hint_ms is not None:
+            self.scheduler.expect(holding, call.hint_ms)
         elif holding and (queue := holding.agenda.queues.get(("K", key))):
             if self.random.random() < self.faults:
                 holding.agenda.wait(queue, now_ms())
@@ -214,10 +215,17 @@ def test_a_tell_or_reminder_examines_no_other_partition(sender, after_ms):
 
 async def test_a_reloaded_partition_is_polled_only_once(box):
     await box.entity(Log, "a").add_later("ring", 3_600)
-    holdings = box.worker._calls.holdings
-    former = [*holdings.held.values()]
+    partitions = box.worker._calls.partitions
+    former = [*partitions.held.values()]
     for holding in former:
-        holdings.reload(holding, "a test")
-    await until(lambda: len(holdings.held) == len(former))
-    polled, _ = holdings.timetable.next_polls(math.inf, Room(1, 1))
-    assert set(polled) == set(holdings.held.values())
+        partitions.reload(holding, "a test")
+    await until(lambda: len(partitions.held) == len(former))
+    polled, _ = partitions.timetable.next_polls(math.inf, Room(1, 1))
+    assert set(polled) == set(partitions.held.values())
+
+
+@pytest.mark.parametrize("codec", [msgspec.json, msgspec.msgpack])
+def test_a_hint_has_the_name_on_the_wire_that_the_last_release_uses(codec):
+    payload = codec.encode({"call": "K", "bell_ms": 7})
+    assert read_call(payload).hint_ms == 7
+    assert codec.encode(Call("K", hint_ms=7)) == payload

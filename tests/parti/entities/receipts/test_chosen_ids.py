@@ -1,8 +1,7 @@
 """A chosen call id holds for a day, in the database and not in memory."""
 
-from __future__ import annotations
-
 import asyncio
+from dataclasses import field, make_dataclass
 
 import pytest
 
@@ -97,6 +96,45 @@ async def test_a_release_that_adds_a_parameter_recognizes_earlier_calls(box):
         await account.pay(5, fee=1)
 
 
+def shop(hint):
+    class Shop(parti.Entity):
+        count: int = 0
+
+        async def buy(self, order: hint) -> int:
+            self.count += 1
+            return self.count
+
+    return Shop
+
+
+async def is_repeat(box, kind, order):
+    try:
+        return await box.entity(kind, "a", call_id="1").buy(order) == 1
+    except parti.NotExecuted as error:
+        assert "new id only if" in str(error)  # noqa: PT017 - one of two outcomes
+        return False
+
+
+async def test_a_release_that_adds_a_field_to_an_argument_recognizes_earlier_calls(store):
+    old = make_dataclass("Line", [("n", int)])
+    new = make_dataclass("Line", [("n", int), ("tags", list[str], field(default_factory=list))])
+    async with Sandbox(older := shop(list[old]), store=store) as box:
+        assert await is_repeat(box, older, [old(1), old(2)])
+        await box.restart(newer := shop(list[new]), after=HOUR_S)
+        assert await is_repeat(box, older, [old(1), old(2)])
+        assert await is_repeat(box, newer, [new(1), new(2)])
+        assert not await is_repeat(box, newer, [new(1), new(3)])
+        assert not await is_repeat(box, newer, [new(1), new(2, ["gift"])])
+
+
+async def test_another_class_with_equal_fields_is_another_argument(store):
+    credit, debit = (make_dataclass(x, [("n", int)]) for x in ("Credit", "Debit"))
+    async with Sandbox(kind := shop(credit | debit), store=store) as box:
+        assert await is_repeat(box, kind, credit(5))
+        assert await is_repeat(box, kind, credit(5))
+        assert not await is_repeat(box, kind, debit(5))
+
+
 async def test_later_calls_and_reads_wait_behind_a_lookup(box, store):
     account, gate = box.entity(Account, "a"), store.hold_call("kept")
     calls = asyncio.gather(pay(box, "1", 1), account.pay(10), pay(box, "2", 100))
@@ -114,7 +152,7 @@ async def test_a_call_keeps_its_place_when_its_lookup_fails(box, store):
     await account.read()
     calls = asyncio.gather(pay(box, "1", 1), account.read(), account.pay(10))
     await gate.reached.wait()
-    await until(lambda: box.worker._calls.holdings.of(0).cells["Account", "a"].users == 3)
+    await until(lambda: box.worker._calls.partitions.of(0).entities["Account", "a"].users == 3)
     gate.open.set()
     assert await calls == [1, 1, 11]
 
@@ -152,8 +190,8 @@ async def test_a_repeat_that_waits_longer_than_its_receipt_lasts_does_not_run(bo
         early.open.set()
         await calls[1]
     repeat = asyncio.ensure_future(pay(box, "1"))
-    cell = box.worker._calls.holdings.of(0).cells["Account", "a"]
-    await until(lambda: cell.turns == (2 if first_is == "saved" else 4) and cell.gate is None)
+    loaded = box.worker._calls.partitions.of(0).entities["Account", "a"]
+    await until(lambda: loaded.turns == (2 if first_is == "saved" else 4) and loaded.gate is None)
     early.open.set()
     await calls[1]
     await box.advance(HOUR_S)
@@ -166,11 +204,11 @@ async def test_a_repair_that_waits_longer_than_its_receipt_lasts_does_not_run_tw
     early, late = Gate(), Gate()
     GATE[:], account, calls = [late, early], box.entity(Account, "a"), []
     await account.pay(1)
-    cell = box.worker._calls.holdings.of(0).cells["Account", "a"]
+    loaded = box.worker._calls.partitions.of(0).entities["Account", "a"]
     for _ in range(2):
         for call in (account.hold(), run(box, "delete", "Account", "a", "--id", "1")):
             calls.append(asyncio.ensure_future(call))
-            await until(lambda: cell.turns == len(calls) and cell.gate is None)
+            await until(lambda: loaded.turns == len(calls) and loaded.gate is None)
     early.open.set()
     await calls[1]
     await box.advance(HOUR_S)

@@ -274,7 +274,7 @@ async def test_a_commit_that_ends_after_its_partition_has_left_keeps_no_memory(b
     call = asyncio.create_task(sale(box.client, "1"))
     await gate.reached.wait()
     box.sidecar.cut_off(0)
-    await until(lambda: not box.worker._calls.holdings.held)
+    await until(lambda: not box.worker._calls.partitions.held)
     gate.open.set()
     await until(lambda: counts.commits)
     assert counts.receipt_bytes == 0

@@ -1,5 +1,6 @@
 """Spellings that the generated programs lack, and what a worker says about unresolved names."""
 
+import contextlib
 import re
 import sys
 from datetime import date
@@ -404,7 +405,9 @@ def second_version(old, hint, more=""):
     return f"{old}{head}    version = 2\n    field: {hint} = None\n{more}\n"
 
 
-async def test_a_function_that_0_8_did_not_miss_stops_the_test_but_no_worker(tmp_path, caplog):
+async def test_a_function_that_0_8_did_not_miss_stops_the_test_but_no_first_worker(
+    tmp_path, caplog
+):
     file, start = tmp_path / "shapes.json", HEAD + BY_ID
     later = second_version(start.replace("rebate", "discount"), "ById[Order] | None")
     with imported(start + shop("ById[Order] | None"), "spelled_shop_v1"), imported(later) as module:
@@ -414,6 +417,21 @@ async def test_a_function_that_0_8_did_not_miss_stops_the_test_but_no_worker(tmp
             assert "Order.rebate is gone" in caplog.text
         record_as_0_8(file, module.Shop)
         check_shapes(file, module.Shop)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_run", [False, True])
+async def test_only_a_version_that_has_run_may_lack_such_a_function(store, has_run):
+    start, fill = HEAD + BY_ID, "    async def fill(self) -> None: self.field = {'a': Order(30)}"
+    later = second_version(start.replace("rebate", "discount"), "ById[Order] | None", fill)
+    earlier = start + shop("ById[Order] | None", fill)
+    with imported(earlier, "spelled_shop_v1") as old, imported(later) as new:
+        first = new.Shop if has_run else old.Shop
+        async with Sandbox(first, store=store, partitions=1) as box:
+            await box.entity(first, "k").fill()
+            refusal = pytest.raises(TypeError, match=r"Order\.rebate is gone")
+            with contextlib.nullcontext() if has_run else refusal:
+                await box.restart(new.Shop)
 
 
 def test_a_function_converts_what_lies_behind_an_alias():

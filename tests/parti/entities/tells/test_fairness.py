@@ -36,7 +36,7 @@ async def test_a_new_tell_waits_for_a_round_and_not_for_the_backlogs(store, monk
     monkeypatch.setattr(limits, limit, 4)
     NOW[0], RAN[:], keys = 1_000.0, [], [*"abcdefghijkl"]
     async with Sandbox(Slow, store=store, partitions=1, clock=lambda: NOW[0]) as box:
-        AGENDA[:] = [box.worker._calls.holdings.of(0).agenda]
+        AGENDA[:] = [box.worker._calls.partitions.of(0).agenda]
         await box.entity(Slow, "sender").fill(keys, 30)
         NOW[0] += 0.1
         await box.entity(Slow, "sender").fill(["new"], 1)

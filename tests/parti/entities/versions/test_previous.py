@@ -61,6 +61,21 @@ async def test_a_newer_call_waits_for_the_update_and_an_older_one_is_converted(r
 
 
 @pytest.mark.slow
+async def test_a_retry_whose_arguments_are_converted_gets_its_first_answer(release):
+    def pay(kind, call_id, amount):
+        return box.entity(kind, "ann", call_id=call_id).pay(amount)
+
+    old, new = release(OLD), release(NEW, FUNCTIONS, previous=OLD)
+    async with Sandbox(old) as box:
+        assert await pay(old, "before", 2) == 2
+        await box.restart(new)
+        assert await pay(old, "before", 2) == await pay(new, "before", 200) == 2
+        assert await pay(old, "after", 1) == await pay(new, "after", 100) == 300
+        with pytest.raises(parti.NotExecuted, match="other arguments"):
+            await pay(new, "after", 1)
+
+
+@pytest.mark.slow
 async def test_a_subclass_that_serves_the_same_kind_keeps_its_conversions(release):
     async with Sandbox(old := release(OLD)) as box:
         await box.entity(old, "ann").pay(2)

@@ -125,7 +125,7 @@ async def test_tells_above_the_limit_keep_their_order(old, new, monkeypatch):
         await send(
             box, *((x, key, n) for key in "abc" for n, x in enumerate((new.parked, old.passed)))
         )
-        agenda = box.worker._calls.holdings.of(0).agenda
+        agenda = box.worker._calls.partitions.of(0).agenda
         await until(lambda: len(agenda.runnable(0).skipped) == 2 and len(agenda.queues) == 1)
         await box.restart(Sender, new)
         await box.advance()

@@ -41,6 +41,7 @@ from parti.entities._runtime.logs import (
     Row,
     check_logs,
 )
+from parti.entities._runtime.scanned_logs import ScannedLogs
 from parti.entities.stores import Due, Saved
 from parti.entities.stores._scan import QueryTable, Scan, described_versions
 
@@ -85,9 +86,10 @@ class DryRun:
         async for name in scan.kinds():
             if name in self._kinds:
                 kind = self._kinds[name]
-                async for key, saved in scan.states(name):
+                logs = ScannedLogs(scan, kind.logs)
+                async for key, saved in logs.states(name):
                     versions[name][(saved.version - 1) % VERSION_MAX + 1] += 1
-                    await self._entity(scan, kind, key, saved)
+                    await self._entity(logs, kind, key, saved)
             elif name != ENTRY_KIND:
                 self._note(_NOT_READ, f"all entities of the kind {name}, which has no class", "")
         for name in sorted({*versions, *(x.kind for x in tables if x.kind in self._kinds)}):
@@ -130,7 +132,7 @@ class DryRun:
                 "",
             )
 
-    async def _entity(self, scan: Scan, kind: Kind, key: str, saved: Saved) -> None:
+    async def _entity(self, logs: ScannedLogs, kind: Kind, key: str, saved: Saved) -> None:
         self._count("entities")
         row, name = Row(None), f"{kind.name} {key!r}"
         with self._noting(name):
@@ -140,7 +142,7 @@ class DryRun:
                 self._state(kind, key, row.state, name)
         for log, bounds in row.logs.items():
             if log in kind.logs:
-                await self._log(scan, kind, log, bounds, name)
+                await self._log(logs, kind, log, bounds, name)
             else:
                 self._note(_NOT_READ, f"the log {kind.name}.{log}", name)
 
@@ -206,9 +208,10 @@ class DryRun:
                 found = Differences(title, after[field], converted=converted).since(before[field])
             self._show(found, name)
 
-    async def _log(self, scan: Scan, kind: Kind, log: str, bounds: Bounds, name: str) -> None:
-        after = bounds.key(bounds.first - 1) if bounds.first else bounds.id
-        async for key, saved in scan.states(ENTRY_KIND, after, bounds.key(bounds.end)):
+    async def _log(
+        self, logs: ScannedLogs, kind: Kind, log: str, bounds: Bounds, name: str
+    ) -> None:
+        async for key, saved in logs.entries(bounds):
             self._count("entries")
             position = int(key.removeprefix(bounds.id), 16)
             self._entry(kind, log, Entry(*saved), f"{name}, entry {position}")
@@ -281,6 +284,8 @@ class DryRun:
         """Note values whose class is uncertain or has changed. `made` counts deliberate ones."""
         for field in saved.keys() & loaded.keys():
             self._ambiguity(loaded[field][0], saved[field], name)
+        if not any(forms.exact or forms.members for forms in saved.values()):
+            return  # no class was recorded
         lost, gained = differences.changed_classes(saved.values(), loaded.values())
         if not (lost and gained):
             return

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 
+from parti.entities._checks import model_names
 from parti.entities._model.values.annotations import FAILURES, as_release_0_8
 from parti.entities._model.versions.shapes import Member, Shape
 
@@ -20,6 +21,8 @@ def refresh(shapes: list[Shape], describe: Callable[[], Shape]) -> bool:
     older = now = describe()
     with as_release_0_8(), contextlib.suppress(*FAILURES):
         older = describe()
+    for shape in shapes:
+        model_names.adopt(shape, {*older, *now})
     last = shapes[-1]
     stale = _stale_members(last, older, now)
     if not stale and (last != older or older == now):

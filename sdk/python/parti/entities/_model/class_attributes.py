@@ -16,7 +16,7 @@ def shared_by_mistake(kind: Kind) -> Iterator[str]:
     for name, value in inspect.getmembers_static(kind.cls):
         is_meant = name in declared or name.isupper() or name.endswith("__")
         if not (is_meant or name.startswith("_parti_")) and _is_mutable(kind, value):
-            own = "assign it in `__init__`" if name[0] == "_" else "annotate it as a field"
+            own = "move it to `__init__`" if name[0] == "_" else "annotate it as a field"
             yield (
                 f"all entities of a process would share the {type(value).__name__} in "
                 f"{kind.cls.__name__}.{name}: {own} to give each its own, or annotate it as "

@@ -29,6 +29,7 @@ from parti.entities._model.values.compare import CONTAINERS
 from parti.entities._model.values.decoding import Reader
 from parti.entities._model.values.exact import descendants
 from parti.entities._model.values.hints import entry_hints, item_hints, members, options, stands_for
+from parti.entities._model.values.paths import refuse_too_deep
 from parti.entities._model.values.rejections import REJECTIONS
 from parti.entities._model.versions.described import declarations_of
 
@@ -69,7 +70,11 @@ class Constraints:
 
     def check(self, value: Any, before: Callable[[], Any] | None = None) -> None:
         """Raise TypeError for a violation, unless the value that `before` returns has it too."""
-        found = Counter(self._violations(value, self._hint, ""))
+        try:
+            found = Counter(self._violations(value, self._hint, ""))
+        except RecursionError:
+            refuse_too_deep(value, self._title)
+            raise
         if found and before is not None:
             found -= Counter(self._violations(before(), self._hint, ""))
         for place, shown, why in found:

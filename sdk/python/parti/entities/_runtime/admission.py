@@ -16,7 +16,7 @@ from parti.entities import _limits as limits
 from parti.entities._runtime.code import ServedKind
 from parti.entities._runtime.committer import Committer
 from parti.entities._runtime.memory import Memory
-from parti.entities._runtime.records import Cell, Holding, until_saved
+from parti.entities._runtime.records import HeldPartition, LoadedEntity, until_saved
 from parti.entities._runtime.request import Request
 
 
@@ -33,16 +33,16 @@ class HeldCredits:
     holds, in all kinds together. The other limits do not ensure that if several are reached.
     """
 
-    def __init__(self, holdings: Mapping[int, Holding]) -> None:
-        self._holdings = holdings
+    def __init__(self, partitions: Mapping[int, HeldPartition]) -> None:
+        self._partitions = partitions
         self._count = 0
         self._by_key: dict[str, int] = {}
         # Item n is the number of keys with more than n calls, so the length is the highest count.
         self._keys_above: list[int] = []
 
-    def take(self, cell: Cell, depth: int) -> None:
+    def take(self, loaded: LoadedEntity, depth: int) -> None:
         """Count a call, or raise BusyError if it would leave too few credits for deeper calls."""
-        key, above = cell.id[1], self._keys_above
+        key, above = loaded.id[1], self._keys_above
         kept = 2 * len(above) + limits.CREDITS_PER_DEPTH * (limits.DEPTH_MAX + 1 - depth)
         missing = self._count + kept - limits.COMMON_CREDITS
         if missing >= 0 and missing >= self._divided_in_use():
@@ -53,28 +53,28 @@ class HeldCredits:
         held = self._by_key.get(key, 0)
         self._by_key[key] = held + 1
         self._count += 1
-        cell.holding.held_credits += 1
+        loaded.holding.held_credits += 1
         if held < len(above):
             above[held] += 1
         else:
             above.append(1)
 
-    def give_back(self, cell: Cell) -> None:
+    def give_back(self, loaded: LoadedEntity) -> None:
         """Stop counting a call that has ended."""
-        key, above = cell.id[1], self._keys_above
+        key, above = loaded.id[1], self._keys_above
         held = self._by_key.pop(key) - 1
         if held:
             self._by_key[key] = held
         self._count -= 1
-        cell.holding.held_credits -= 1
+        loaded.holding.held_credits -= 1
         above[held] -= 1
         if not above[held]:
             above.pop()
 
     def _divided_in_use(self) -> int:
         """Return how many of the calls use a credit that belongs to their partition."""
-        each = limits.DIVIDED_CREDITS // max(1, len(self._holdings))
-        return sum(min(holding.held_credits, each) for holding in self._holdings.values())
+        each = limits.DIVIDED_CREDITS // max(1, len(self._partitions))
+        return sum(min(holding.held_credits, each) for holding in self._partitions.values())
 
 
 @dataclass
@@ -86,39 +86,41 @@ class Admission:
     has_lease: Callable[[], bool]
     held: HeldCredits
 
-    async def prepare(self, message: Message, cell: Cell, kind: ServedKind | None) -> None:
+    async def prepare(
+        self, message: Message, loaded: LoadedEntity, kind: ServedKind | None
+    ) -> None:
         """Load the entity if `kind` is given; raise GiveBack if its turn must not begin now."""
-        if kind is not None and not cell.state and not message.ending and message.remaining:
-            await self._load(cell, kind)
-        await self.until_leased(message, cell)
+        if kind is not None and not loaded.state and not message.ending and message.remaining:
+            await self._load(loaded, kind)
+        await self.until_leased(message, loaded)
         if self.committer.failure:
             raise GiveBack(self.committer.failure, after=limits.GIVE_BACK_S)
 
     async def load(self, request: Request) -> None:
         """Load the entity for a shared method."""
-        await self._load(request.cell, request.target.kind)
+        await self._load(request.loaded, request.target.kind)
 
     def is_readable(self, request: Request) -> bool:
         """Return whether `until_readable` would neither wait nor raise. Asking is much cheaper."""
-        cell, message = request.cell, request.message
-        is_blocked = cell.unsaved is not None or cell.holding.dropped or message.ending
+        loaded, message = request.loaded, request.message
+        is_blocked = loaded.unsaved is not None or loaded.holding.dropped or message.ending
         return not is_blocked and self.has_lease() and message.remaining > 0
 
     async def until_readable(self, request: Request) -> None:
         """Wait until a shared method may read the entity's current state, or raise GiveBack."""
-        await until_saved(request.cell)
-        await self.until_leased(request.message, request.cell)
+        await until_saved(request.loaded)
+        await self.until_leased(request.message, request.loaded)
 
-    async def until_leased(self, message: Message, cell: Cell) -> None:
+    async def until_leased(self, message: Message, loaded: LoadedEntity) -> None:
         """Wait until the worker has a lease; raise GiveBack on a move or at the deadline."""
         # The message waits here to keep its place: if given back, it could be overtaken.
         while not (self.has_lease() or message.ending) and message.remaining:  # noqa: ASYNC110 - three causes
             await asyncio.sleep(limits.LEASE_PAUSE_S)
-        if message.ending or cell.holding.dropped or not message.remaining:
+        if message.ending or loaded.holding.dropped or not message.remaining:
             raise GiveBack("the call was still waiting for its entity")
 
-    async def _load(self, cell: Cell, kind: ServedKind) -> None:
-        if (conversion := await self.memory.load(cell, kind)) is not None:
+    async def _load(self, loaded: LoadedEntity, kind: ServedKind) -> None:
+        if (conversion := await self.memory.load(loaded, kind)) is not None:
             self.committer.add(conversion)
 
 
@@ -127,14 +129,14 @@ async def acquire_turn(request: Request, *, despite_cancellation: bool = False) 
 
     Raises ShedError if the call's turn would come too late.
     """
-    cell = request.cell
-    assert cell.lock is not None
-    if cell.users - cell.subscriptions > limits.CALLS_PER_ENTITY_MAX:
+    loaded = request.loaded
+    assert loaded.lock is not None
+    if loaded.users - loaded.subscriptions > limits.CALLS_PER_ENTITY_MAX:
         raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
-    await cell.lock.acquire(request.message, despite_cancellation=despite_cancellation)
+    await loaded.lock.acquire(request.message, despite_cancellation=despite_cancellation)
 
 
-def check_shared_room(cell: Cell, depth: int, free: int) -> None:
+def check_shared_room(loaded: LoadedEntity, depth: int, free: int) -> None:
     """Raise BusyError if an entity has too many running shared calls for another.
 
     The limit grows with the depth, so that callers cannot use up the slots of their callees. An
@@ -144,5 +146,5 @@ def check_shared_room(cell: Cell, depth: int, free: int) -> None:
     most = limits.SHARED_PER_ENTITY_MAX * (depth + 1)
     if free <= limits.PLACES // 2:
         most = min(most, max(1, free))
-    if cell.shared_calls >= most:
-        raise BusyError(f"{cell.shared_calls} shared calls of this entity are running already")
+    if loaded.shared_calls >= most:
+        raise BusyError(f"{loaded.shared_calls} shared calls of this entity are running already")

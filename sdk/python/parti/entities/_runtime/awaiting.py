@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 
 from parti.entities import _limits as limits
 from parti.entities._runtime.code import ServedKind
-from parti.entities._runtime.records import Cell
+from parti.entities._runtime.records import LoadedEntity
 
 
 class AwaitingTurns:
@@ -26,15 +26,15 @@ class AwaitingTurns:
             name for name, kind in kinds.items() if any(x.shared for x in kind.methods.values())
         }
         self._report = report
-        self._keys: dict[Cell, bytes] = {}
+        self._keys: dict[LoadedEntity, bytes] = {}
         # For each entity, how many more samples have found its turn awaiting than have not.
-        self._scores: dict[Cell, int] = {}
+        self._scores: dict[LoadedEntity, int] = {}
         self._has_keys = asyncio.Event()
 
-    def watch(self, cell: Cell, key: bytes) -> None:
+    def watch(self, loaded: LoadedEntity, key: bytes) -> None:
         """Note that a turn of this entity has arrived before the previous one was answered."""
-        if cell not in self._keys and cell.id[0] in self._kinds:
-            self._keys[cell] = key
+        if loaded not in self._keys and loaded.id[0] in self._kinds:
+            self._keys[loaded] = key
             self._has_keys.set()
 
     async def run(self) -> None:
@@ -46,19 +46,21 @@ class AwaitingTurns:
             await asyncio.sleep(0)  # one iteration of the loop lies between two turns
             self.record(awaiting | self._running())
 
-    def record(self, awaiting: set[Cell]) -> None:
+    def record(self, awaiting: set[LoadedEntity]) -> None:
         """Count one sample, and report the entities that have mostly awaited for long enough."""
-        self._keys = {cell: key for cell, key in self._keys.items() if cell.turns > 1}
+        self._keys = {loaded: key for loaded, key in self._keys.items() if loaded.turns > 1}
         if not self._keys:
             self._has_keys.clear()
         enough, before = limits.AWAITING_SAMPLES, self._scores
         self._scores = {
-            cell: max(0, min(enough, before.get(cell, 0) + (1 if cell in awaiting else -1)))
-            for cell in self._keys
+            loaded: max(0, min(enough, before.get(loaded, 0) + (1 if loaded in awaiting else -1)))
+            for loaded in self._keys
         }
-        if cells := [cell for cell, score in self._scores.items() if score == enough]:
-            longest = heapq.nlargest(limits.AWAITING_KEYS_MAX, cells, lambda cell: cell.turns)
-            self._report([self._keys[cell] for cell in longest])
+        if entities := [loaded for loaded, score in self._scores.items() if score == enough]:
+            longest = heapq.nlargest(
+                limits.AWAITING_KEYS_MAX, entities, lambda loaded: loaded.turns
+            )
+            self._report([self._keys[loaded] for loaded in longest])
 
-    def _running(self) -> set[Cell]:
-        return {cell for cell in self._keys if cell.turn is not None}
+    def _running(self) -> set[LoadedEntity]:
+        return {loaded for loaded in self._keys if loaded.turn is not None}

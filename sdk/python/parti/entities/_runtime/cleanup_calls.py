@@ -15,7 +15,7 @@ from parti._keys import partition_of
 from parti._values import Message
 from parti.entities import _limits as limits
 from parti.entities._runtime.common import Common
-from parti.entities._runtime.records import Holding
+from parti.entities._runtime.records import HeldPartition
 from parti.entities._runtime.request import Request
 
 T = TypeVar("T")
@@ -26,7 +26,9 @@ class CleanupCalls:
 
     def __init__(self, common: Common) -> None:
         self._common = common
-        self._delayed: list[Holding] = []  # for each such call, the partition whose move it delays
+        self._delayed: list[
+            HeldPartition
+        ] = []  # for each such call, the partition whose move it delays
 
     async def call(self, request: Request, key: str, work: Coroutine[Any, Any, T]) -> T:
         """Return the result of a call of `key`; raise CancelledError if it blocks the move."""
@@ -34,7 +36,7 @@ class CleanupCalls:
             return await work  # a move that begins later cancels this wait
         call = asyncio.create_task(work)
         blocked = self._common.spawn(
-            self._until_blocked(request.message, request.cell.holding, key)
+            self._until_blocked(request.message, request.loaded.holding, key)
         )
         try:
             await asyncio.wait((call, blocked), return_when=asyncio.FIRST_COMPLETED)
@@ -48,7 +50,7 @@ class CleanupCalls:
         self._common.spawn(self._finish(call, request.call.call))
         raise asyncio.CancelledError
 
-    async def _until_blocked(self, message: Message, holding: Holding, key: str) -> None:
+    async def _until_blocked(self, message: Message, holding: HeldPartition, key: str) -> None:
         """Wait until the key's partition is moving, and its move waits for such a call."""
         await message.until_ending()
         self._delayed.append(holding)

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from parti.entities._model.activity import SharedCall, Turn
 from parti.entities._model.wire import Call, Plan, checked_since
-from parti.entities._runtime.records import Cell, Effect
+from parti.entities._runtime.records import Effect, LoadedEntity
 from parti_common.formats.entity_calls import CANCEL_SUFFIX, NOT_FOUND
 
 CANCEL: Final = object()  # in place of the arguments of a `Target`: cancel the call
@@ -85,16 +85,20 @@ class ServedKind(Protocol):
         """
         ...
 
+    def missing_functions(self, after: int, /) -> list[str]:
+        """Return an error for each conversion function that a version above `after` lacks."""
+        ...
+
     def initial(self) -> bytes:
-        """Return the `Cell.state` of an entity that has not been saved; never empty."""
+        """Return the `LoadedEntity.state` of an entity that has not been saved; never empty."""
         ...
 
     def restored(self, version: int, data: bytes, key: str = "") -> tuple[bytes, bytes]:
-        """Return `Cell.state` and `Cell.unknown` for a saved state, in MessagePack or JSON."""
+        """Return `LoadedEntity.state` and `.unknown` for a saved state, in MessagePack or JSON."""
         ...
 
     def saved_form(self, state: bytes) -> bytes:
-        """Return the data that is saved for a `Cell.state` without unknown fields."""
+        """Return the data that is saved for a `LoadedEntity.state` without unknown fields."""
         ...
 
     def checked_field(self, name: str, json: bytes) -> bytes:
@@ -171,12 +175,12 @@ class Code(Protocol):
         ...
 
     async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:
-        """Run a turn on `effect.cell.state` and return its answer, in JSON unless `msgpack`.
+        """Run a turn on `effect.loaded.state` and return its answer, in JSON unless `msgpack`.
 
-        The new state goes into the cell and `effect.states`, reminders and tells go into `turn`,
+        The new state goes into the entity and `effect.states`, reminders and tells go into `turn`,
         and changes of logs into `turn.logs`.
         A generator passes its chunks to `turn.on_chunk`, and its answer is ignored.
-        If this raises, neither the cell nor the effect has changed.
+        If this raises, neither the entity nor the effect has changed.
         """
         ...
 
@@ -188,14 +192,14 @@ class Code(Protocol):
         ...
 
     async def shared(
-        self, cell: Cell, state: bytes, target: Target, call: SharedCall, *, msgpack: bool
+        self, loaded: LoadedEntity, state: bytes, target: Target, call: SharedCall, *, msgpack: bool
     ) -> bytes:
         """Run a shared method on a saved state and return its answer, in JSON unless `msgpack`."""
         ...
 
     def watch(
         self,
-        cell: Cell,
+        loaded: LoadedEntity,
         states: AsyncIterator[bytes],
         target: Target,
         call: SharedCall,

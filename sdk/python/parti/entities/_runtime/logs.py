@@ -30,7 +30,7 @@ from parti.entities._model.values.codec import warn_once
 from parti.entities._model.wire import ANY, Plan, pack
 from parti.entities._runtime.code import NewerStateError, ServedKind
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
-from parti.entities._runtime.records import Cell, Effect, due_row, until_saved
+from parti.entities._runtime.records import Effect, LoadedEntity, due_row, until_saved
 from parti.entities.stores import Due, EntityId, Saved, revision_of
 from parti_common.net.backoff import Backoff
 
@@ -80,14 +80,14 @@ class Row(NamedTuple):
 
 
 def open_logs(
-    common: Common, cell: Cell, kind: ServedKind, turn: Turn | None = None
+    common: Common, loaded: LoadedEntity, kind: ServedKind, turn: Turn | None = None
 ) -> Logs | None:
     """Return the logs of a loaded entity for one call, or None if it can have none."""
-    if not (kind.logs or cell.logs):
+    if not (kind.logs or loaded.logs):
         return None
-    fetch = functools.partial(_fetch, common, None if turn is None else cell)
+    fetch = functools.partial(_fetch, common, None if turn is None else loaded)
     count = None if turn is None else turn.count
-    return Logs(cell.id, kind.logs, kind.version, cell.logs, fetch, count)
+    return Logs(loaded.id, kind.logs, kind.version, loaded.logs, fetch, count)
 
 
 def check_logs(kind: ServedKind, logs: SavedLogs) -> None:
@@ -107,14 +107,14 @@ def check_logs(kind: ServedKind, logs: SavedLogs) -> None:
         )
 
 
-def lists_as_logs(cell: Cell, kind: ServedKind, row: Row) -> tuple[Row, Effect | None]:
+def lists_as_logs(loaded: LoadedEntity, kind: ServedKind, row: Row) -> tuple[Row, Effect | None]:
     """Convert the saved lists that the kind declares as logs. Return the row without them, and
     the effect that saves their items as entries, if they have any.
     """
     if row.state is None or not kind.logs:
         return row, None
     data, lists = take_lists(row.state.data, kind.name, kind.logs)
-    effect, logs = Effect(cell, is_turn=False), {**row.logs}
+    effect, logs = Effect(loaded, is_turn=False), {**row.logs}
     for name, entries in lists.items():
         if entries:
             base = logs.get(name) or Bounds(secrets.token_hex(16), 0, 0, kind.version)
@@ -124,16 +124,16 @@ def lists_as_logs(cell: Cell, kind: ServedKind, row: Row) -> tuple[Row, Effect |
     row = Row(Saved(row.state.version, data), logs)
     if not effect.states:
         return row, None
-    effect.states[cell.id] = row.encoded()
+    effect.states[loaded.id] = row.encoded()
     return row, effect
 
 
 def record_logs(effect: Effect, logs: Logs, now_ms: int) -> None:
     """Add a finished turn's entries to its effect, and put the bounds into the entity's row."""
-    cell = effect.cell
-    after = {} if logs.deleted else {**cell.logs}
+    loaded = effect.loaded
+    after = {} if logs.deleted else {**loaded.logs}
     if logs.deleted:
-        for bounds in cell.logs.values():
+        for bounds in loaded.logs.values():
             delete_later(effect, bounds, bounds.end, now_ms)
     for name in logs.appended.keys() | logs.firsts.keys():
         base, (first, end) = logs.base(name), logs.bounds(name)
@@ -143,14 +143,14 @@ def record_logs(effect: Effect, logs: Logs, now_ms: int) -> None:
             kept = logs.appended.get(name, [])[start - base.end :]
             _write(effect, after[name], start, kept, logs.version)
             delete_later(effect, base, min(first, base.end), now_ms)
-    if cell.id not in effect.states and after == cell.logs:
+    if loaded.id not in effect.states and after == loaded.logs:
         return
-    cell.saved = effect.states.get(cell.id, cell.saved)
-    cell.logs = {
+    loaded.saved = effect.states.get(loaded.id, loaded.saved)
+    loaded.logs = {
         name: bounds._replace(version=logs.version) if name in logs.names else bounds
         for name, bounds in after.items()
     }
-    effect.states[cell.id] = row = Row(cell.saved, cell.logs).encoded()
+    effect.states[loaded.id] = row = Row(loaded.saved, loaded.logs).encoded()
     effect.size_bytes += len(row.data) if row else 0
 
 
@@ -176,11 +176,11 @@ def delete_later(effect: Effect, log: Bounds, stop: int, now_ms: int) -> None:
     A reminder of the same name that it replaces has no other rows to delete.
     """
     if stop > log.first:
-        cell, at_ms = effect.cell, now_ms + limits.DROPPED_ENTRIES_KEPT_MS
+        loaded, at_ms = effect.loaded, now_ms + limits.DROPPED_ENTRIES_KEPT_MS
         start = log.first - log.first % _POSITIONS_PER_REMINDER
-        name = (*cell.id, f"~{log.key(start)}")
+        name = (*loaded.id, f"~{log.key(start)}")
         plan = _deletion(log.id, start, stop, at_ms)
-        effect.due[name] = due_row(name, at_ms, plan, cell.holding.buckets)
+        effect.due[name] = due_row(name, at_ms, plan, loaded.holding.buckets)
 
 
 def _deletion(log_id: str, start: int, stop: int, at_ms: int) -> bytes:
@@ -204,14 +204,14 @@ async def load_entries(common: Common, keys: Sequence[str], room_bytes: int) -> 
 
 
 async def _fetch(
-    common: Common, cell: Cell | None, keys: Sequence[str], room_bytes: int
+    common: Common, loaded: LoadedEntity | None, keys: Sequence[str], room_bytes: int
 ) -> list[Entry | None]:
     """Load entries as `load_entries` does; raise GiveBack if the database stays away.
 
-    A turn passes its `cell`, because the turns before it may not be saved yet.
+    A turn passes its entity, because the turns before it may not be saved yet.
     """
-    if cell is not None:
-        await until_saved(cell)
+    if loaded is not None:
+        await until_saved(loaded)
     loop = asyncio.get_running_loop()
     deadline, backoff = loop.time() + limits.LOG_READ_S_MAX, Backoff()
     while True:

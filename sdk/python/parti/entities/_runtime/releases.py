@@ -46,16 +46,22 @@ class Releases:
         if both := kinds.keys() & {*retired}:
             raise ValueError(f"the kind {min(both)} is both served and retired")
         self._common = common
+        self._kinds = kinds
         self._own = Release({name: _described(x) for name, x in kinds.items()}, sorted({*retired}))
         self._is_recorded = False
 
     async def check(self) -> None:
-        """Raise RenamedError for a rename, or DatabaseUnavailableError."""
+        """Raise RenamedError for an unconverted change, or DatabaseUnavailableError."""
         common = self._common
         if recorded := [*map(_decode, await common.ask(common.optional.releases()))]:
             saved = await common.ask(common.optional.kinds())
-            if found := [*dict.fromkeys(renames(self._own, recorded, saved))]:
-                raise RenamedError("; ".join(found))
+            found = [*renames(self._own, recorded, saved)]
+            # A version that has run must stay as it is: a new function could convert data twice.
+            for name in sorted(self._kinds.keys() & {*saved}):
+                if versions := [x.kinds[name].version for x in recorded if name in x.kinds]:
+                    found += self._kinds[name].missing_functions(max(versions))
+            if found:
+                raise RenamedError("; ".join(dict.fromkeys(found)))
 
     async def record(self) -> None:
         """Add the release unless that is done. Call it only for the cluster's own database."""

@@ -20,8 +20,8 @@ from parti.entities._runtime.cleanup_calls import CleanupCalls
 from parti.entities._runtime.code import Code
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.logs import open_logs
-from parti.entities._runtime.python.time_limit import limited
 from parti.entities._runtime.request import Request
+from parti.entities._runtime.time_limit import limited
 
 
 class SharedCalls:
@@ -42,36 +42,36 @@ class SharedCalls:
 
     async def call(self, request: Request) -> bytes:
         """Run a shared method once the entity's current state is saved, and return its answer."""
-        cell, depth = request.cell, request.call.depth
+        loaded, depth = request.loaded, request.call.depth
         if self._count >= limits.PLACES * (depth + 1):
             raise BusyError(f"{self._count} shared calls run at this worker already")
-        self._admission.held.take(cell, depth)
+        self._admission.held.take(loaded, depth)
         self._count += 1
         try:
-            if not cell.state:
+            if not loaded.state:
                 await self._admission.load(request)
-            state, logs = cell.state, open_logs(self._common, cell, request.target.kind)
+            state, logs = loaded.state, open_logs(self._common, loaded, request.target.kind)
             if not self._admission.is_readable(request):
                 await self._admission.until_readable(request)
-            if logs is not None and cell.unsaved is None:
-                # The code may read the cell instead of `state` now, so the logs must match both.
-                state, logs.saved = cell.state, cell.logs
-            check_shared_room(cell, depth, limits.PLACES * (depth + 1) - self._count)
-            cell.shared_calls += 1
+            if logs is not None and loaded.unsaved is None:
+                # The code may read `loaded` instead of `state` now, so the logs must match both.
+                state, logs.saved = loaded.state, loaded.logs
+            check_shared_room(loaded, depth, limits.PLACES * (depth + 1) - self._count)
+            loaded.shared_calls += 1
             try:
                 return await self._run(request, state, logs)
             finally:
-                cell.shared_calls -= 1
+                loaded.shared_calls -= 1
         finally:
             self._count -= 1
-            self._admission.held.give_back(cell)
+            self._admission.held.give_back(loaded)
 
     async def _run(self, request: Request, state: bytes, logs: Logs | None) -> bytes:
         """Run a shared method. Once it calls entities, a move interrupts it.
 
         Its calls may be waiting for that move, which would otherwise wait for them.
         """
-        cell, call, msgpack = request.cell, request.call, request.msgpack
+        loaded, call, msgpack = request.loaded, request.call, request.msgpack
         timeout_s = min(request.message.remaining, TIMEOUT_MS_MAX / 1000)
         limit = asyncio.timeout(timeout_s)
         watch: list[asyncio.Task[None]] = []
@@ -85,10 +85,10 @@ class SharedCalls:
             watch.append(self._common.spawn(end_at_move()))
 
         sent = request.message
-        shared = SharedCall(call, cell.id[1], timeout_s, on_first_call, sent.headers, logs, sent)
+        shared = SharedCall(call, loaded.id[1], timeout_s, on_first_call, sent.headers, logs, sent)
         shared.await_call = functools.partial(self._cleanups.call, request)
         try:
-            run = self._code.shared(cell, state, request.target, shared, msgpack=msgpack)
+            run = self._code.shared(loaded, state, request.target, shared, msgpack=msgpack)
             return await limited(limit, run)
         except GiveBack as error:
             if not shared.has_called:

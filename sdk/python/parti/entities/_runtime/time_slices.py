@@ -18,7 +18,7 @@ from typing import Any, Generic, Self, TypeVar
 
 from parti._values import boottime_ms
 from parti.entities import _limits as limits
-from parti.entities._runtime.python.time_limit import resumed
+from parti.entities._runtime.time_limit import resumed
 
 T = TypeVar("T")
 

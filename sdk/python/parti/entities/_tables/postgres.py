@@ -21,6 +21,7 @@ from parti.entities._tables import postgres_attached as attached
 from parti.entities._tables.definition import PAGE_ROWS, Table
 from parti.entities.stores import Store
 from parti.entities.stores._columns import ID_PREFIX, Copied, quoted
+from parti.entities.stores._pages import page_query
 from parti.entities.stores._postgres_session import SET_UP_LOCK, Session
 from parti.entities.stores.postgres import PostgresStore
 
@@ -45,8 +46,9 @@ _TABLES: Final = f"""SELECT relname FROM pg_constraint JOIN pg_class t ON t.oid 
 WHERE starts_with(conname, '{ID_PREFIX}') AND connamespace = $1::text::regnamespace"""
 _UNUSED: Final = f"""SELECT proname FROM pg_proc WHERE starts_with(proname, '{ID_PREFIX}')
 AND pronamespace = $1::text::regnamespace AND to_regclass(quote_ident(proname)) ISNULL"""
-_KEYS: Final = f"""SELECT key FROM parti_entity WHERE kind = $1 AND key > $2
+_STATES: Final = f"""SELECT key, data FROM parti_entity WHERE kind = $1 AND key > $2
 ORDER BY key LIMIT {PAGE_ROWS}"""
+_KEYS: Final = page_query("key", _STATES, "data", "key")
 # Waits for the commits that are under way, which may have chosen a table by its former name.
 _PAUSE_COMMITS: Final = "LOCK parti_entity IN SHARE MODE;"
 

@@ -7,11 +7,13 @@ from __future__ import annotations
 import asyncio
 import json
 import time
+from contextlib import closing
 from typing import Any, Final
 
 from parti.entities._tables.definition import PAGE_ROWS, Table
 from parti.entities.stores import Store
 from parti.entities.stores._columns import Copied, quoted
+from parti.entities.stores._pages import next_page
 from parti.entities.stores._sqlite_tables import TABLES, copy_rows
 from parti.entities.stores.sqlite import SqliteStore
 
@@ -107,7 +109,8 @@ class SqliteTables:
 
     async def fill(self, table: Table, after: str) -> tuple[str | None, list[Copied]]:
         def copy(database: Any) -> tuple[str | None, list[Copied]]:
-            rows = database.execute(_PAGE, (table.kind, after)).fetchall()
+            with closing(database.execute(_PAGE, (table.kind, after))) as cursor:
+                rows = next_page(cursor, PAGE_ROWS)
             copied = copy_rows(database, table.filled, table.columns, rows)
             return rows[-1][0] if rows else None, copied
 

@@ -12,12 +12,17 @@ import json
 import re
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from parti.entities.stores._columns import DRAFT_PREFIX, ID_PREFIX
 from parti.entities.stores._interface import Due, Saved
+from parti.entities.stores._pages import PAGE_BYTES, next_page, page_query
 from parti.entities.stores._urls import split_url
+
+if TYPE_CHECKING:
+    import sqlite3
 
 PAGE_ROWS: Final = 200
 _QUERY_S_MAX: Final = 60.0
@@ -26,10 +31,20 @@ _STATES: Final = f"""
 SELECT key, version, data FROM parti_entity WHERE kind = $1 AND key > $2 {{}}
 ORDER BY key LIMIT {PAGE_ROWS}
 """  # noqa: S608 - a constant
+_STATE_COLUMNS: Final = "key, version, data"
+_DUE_COLUMNS: Final = "kind, key, name, at_ms, bucket, hash_high, hash_low, call"
 _DUE: Final = f"""
-SELECT kind, key, name, at_ms, call, bucket, hash_high, hash_low FROM parti_due
+SELECT {_DUE_COLUMNS} FROM parti_due
 WHERE (kind, key, name) > ($1, $2, $3) ORDER BY kind, key, name LIMIT {PAGE_ROWS}
 """  # noqa: S608 - a constant
+_SQLITE_NAMED: Final = """
+SELECT column1, version, data FROM (VALUES {}) LEFT JOIN parti_entity ON kind = ? AND key = column1
+"""
+_POSTGRES_NAMED: Final = """
+SELECT * FROM unnest($2::text[]) WITH ORDINALITY AS wanted (key, n) LEFT JOIN LATERAL (
+    SELECT version, data FROM parti_entity WHERE kind = $1 AND key = wanted.key LIMIT 1
+) AS hit ON true
+"""
 _SQLITE_HAS_TABLES: Final = "SELECT 1 FROM sqlite_master WHERE name = 'parti_query_table'"
 # In PostgreSQL, a query table's trigger has its kind, and the trigger's function has its fields.
 _POSTGRES_TABLES: Final = f"""
@@ -65,23 +80,35 @@ class Scan(ABC):
         self, kind: str, after: str = "", before: str = ""
     ) -> AsyncIterator[tuple[str, Saved]]:
         """Yield the keys and states of a kind, in order; with bounds, only those between them."""
+        async for page in self.pages(kind, after, before):
+            for pair in page:
+                yield pair
+
+    async def pages(
+        self, kind: str, after: str = "", before: str = ""
+    ) -> AsyncIterator[list[tuple[str, Saved]]]:
+        """Yield what `states` yields, in a list for each query."""
         query, more = (
             (_STATES.format("AND key < $3"), [before]) if before else (_STATES.format(""), [])
         )
         while True:
-            rows = await self._fetch(query, kind, after, *more)
-            for key, version, data in rows:
-                yield key, Saved(version, data)
-            if len(rows) < PAGE_ROWS:
+            rows = await self._page(query, _STATE_COLUMNS, "key", kind, after, *more)
+            yield [(key, Saved(version, data)) for key, version, data in rows]
+            if len(rows) < PAGE_ROWS and sum(len(row[-1]) for row in rows) < PAGE_BYTES:
                 return
             after = rows[-1][0]
+
+    async def named(self, kind: str, keys: Sequence[str]) -> dict[str, Saved | None]:
+        """Return the states of the first keys that fill a page, with None for a missing one."""
+        rows = await self._named(kind, keys)
+        return {key: None if data is None else Saved(version, data) for key, version, data in rows}
 
     async def due(self) -> AsyncIterator[Due]:
         """Yield all reminders and tells."""
         after = ("", "", "")
-        while rows := [Due(*row) for row in await self._fetch(_DUE, *after)]:
-            for row in rows:
-                yield row
+        while rows := await self._page(_DUE, _DUE_COLUMNS, "kind, key, name", *after):
+            for kind, key, name, at_ms, bucket, hash_high, hash_low, call in rows:
+                yield Due(kind, key, name, at_ms, call, bucket, hash_high, hash_low)
             after = rows[-1][:3]
 
     async def query_tables(self) -> list[QueryTable]:
@@ -97,6 +124,13 @@ class Scan(ABC):
 
     @abstractmethod
     async def _fetch(self, query: str, *values: object) -> Sequence[Any]: ...
+
+    @abstractmethod
+    async def _page(self, query: str, columns: str, order: str, *values: object) -> Sequence[Any]:
+        """Return a page of a query with these columns, of which the last is the data."""
+
+    @abstractmethod
+    async def _named(self, kind: str, keys: Sequence[str]) -> Sequence[Any]: ...
 
 
 def check_kind(kind: str, saved: Sequence[str], note: Callable[[str], None]) -> None:
@@ -155,7 +189,20 @@ class _Sqlite(Scan):
         ]
 
     async def _fetch(self, query: str, *values: object) -> Sequence[Any]:
-        return self._database.execute(re.sub(r"\$\d", "?", query), values).fetchall()
+        return self._execute(query, values).fetchall()
+
+    async def _page(self, query: str, columns: str, order: str, *values: object) -> Sequence[Any]:  # noqa: ARG002
+        return self._first_page(query, *values)
+
+    async def _named(self, kind: str, keys: Sequence[str]) -> Sequence[Any]:
+        return self._first_page(_SQLITE_NAMED.format(",".join(["(?)"] * len(keys))), *keys, kind)
+
+    def _first_page(self, query: str, *values: object) -> Sequence[Any]:
+        with closing(self._execute(query, values)) as cursor:  # an open one would hold a snapshot
+            return next_page(cursor, PAGE_ROWS)
+
+    def _execute(self, query: str, values: Sequence[object]) -> sqlite3.Cursor:
+        return self._database.execute(re.sub(r"\$\d", "?", query), values)
 
 
 class _Postgres(Scan):
@@ -189,6 +236,13 @@ class _Postgres(Scan):
             if not self._snapshot:
                 await connection.execute("ROLLBACK")
             return rows
+
+    async def _page(self, query: str, columns: str, order: str, *values: object) -> Sequence[Any]:
+        data = columns.rpartition(" ")[2]
+        return await self._fetch(page_query(columns, query, data, order), *values)
+
+    async def _named(self, kind: str, keys: Sequence[str]) -> Sequence[Any]:
+        return await self._page(_POSTGRES_NAMED, _STATE_COLUMNS, "n", kind, keys)
 
     async def _begin(self) -> None:
         # Without statistics, as after a restore, the planner would sort for each page.

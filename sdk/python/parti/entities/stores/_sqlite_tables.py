@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from parti.entities._limits import VERSION_MAX
 from parti.entities.stores._columns import Copied, quoted, read_columns
+from parti.entities.stores._pages import next_page
 
 _PAGE_ROWS: Final = 256
 _VARIABLES_MAX: Final = 32_766
@@ -42,7 +43,7 @@ def copy_changes(database: sqlite3.Connection) -> None:
         return
     for name, kind, columns in database.execute(TABLES).fetchall():
         with closing(database.execute(_CHANGED, (kind,))) as changed:
-            while rows := changed.fetchmany(_PAGE_ROWS):
+            while rows := next_page(changed, _PAGE_ROWS):
                 copy_rows(database, name, json.loads(columns), rows)
     database.execute("DELETE FROM parti_changed")
 

@@ -168,14 +168,12 @@ class StoreContract:
             _expect(await optional.pending("K", after=("a", "n"), limit=1), [_row("b")])
 
     async def test_the_numbers_of_takes_grow_also_across_an_adoption(self, store: Store) -> None:
-        """The optional method `begin` orders the tells that a sender saves at different owners."""
-        optional = OptionalMethods.of(store)
-        if optional.has("begin"):
-            await store.take("c", [Fence(1, 0, 9, 0)])
-            numbers = [0, await optional.begin(), await optional.begin()]
-            await store.adopt("d")
-            numbers.append(await optional.begin())
-            _expect(numbers, sorted(set(numbers)))
+        """The optional `Taken.serial` orders the tells that a sender saves at different owners."""
+        numbers = [(await store.take("c", [Fence(1, 0, 9, token)])).serial for token in (1, 2)]
+        await store.adopt("d")
+        numbers.append((await store.take("d", [Fence(1, 0, 1, 3)])).serial)
+        if any(numbers):
+            _expect(numbers, sorted(set(numbers) - {0}))
 
     async def test_a_link_names_the_preceding_tell_of_the_same_lane(self, store: Store) -> None:
         """This applies to a store that passes on the pages of a built-in one."""

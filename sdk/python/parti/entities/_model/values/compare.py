@@ -7,19 +7,23 @@ runs after every turn, so it compares whole columns of values with built-in func
 from __future__ import annotations
 
 import contextlib
-from collections import defaultdict, deque
+from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable
-from datetime import datetime, time
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from itertools import chain
-from operator import attrgetter, is_
+from itertools import chain, compress
+from operator import attrgetter, is_, is_not
 from typing import Any, Final
+from uuid import UUID
 from zoneinfo import ZoneInfo
 
 from parti.entities._model.values import records
+from parti.entities._model.values.exact_types import all_of_types
 from parti.entities._model.values.hints import per_class
+from parti.entities._model.values.plain import pack
 
 SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
+IMMUTABLE: Final = frozenset({*SCALARS, Decimal, UUID, date, datetime, time, timedelta})
 CONTAINERS: Final = (dict, list, tuple, set, frozenset, deque)
 
 Column = list[Any]
@@ -29,14 +33,20 @@ _flat: Final = chain.from_iterable
 
 class Comparison:
     """One deep comparison of values with their decoded copies. With `fields_set`, it also compares
-    which fields of pydantic models were set explicitly.
+    which fields of pydantic models were set explicitly. `of_kept` says that both sides share most
+    of their immutable parts, as a kept copy and its duplicate do; it only affects the speed.
+    With `signs`, -0.0 differs from 0.0.
     """
 
-    __slots__ = ("_copies", "_fields_set", "_repeats", "aliased")
+    __slots__ = ("_copies", "_fields_set", "_of_kept", "_repeats", "_signs", "aliased")
 
-    def __init__(self, *, fields_set: bool = False) -> None:
+    def __init__(
+        self, *, fields_set: bool = False, of_kept: bool = False, signs: bool = False
+    ) -> None:
         self.aliased = False  # one mutable object of the original became two in the copy
         self._fields_set = fields_set
+        self._of_kept = of_kept
+        self._signs = signs
         self._copies: dict[int, int] = {}
         self._repeats: set[tuple[int, int]] = set()
 
@@ -47,6 +57,8 @@ class Comparison:
             return False
         classes = set(types)
         if classes <= SCALARS:
+            if self._signs and float in classes:
+                return pack(xs) == pack(ys)
             return xs == ys or repr(xs) == repr(ys)  # NaN is not equal to itself
         if len(classes) == 1:
             return _rule(types[0])(self, xs, ys)
@@ -80,7 +92,8 @@ class Comparison:
 
     def _dicts(self, xs: Column, ys: Column) -> bool:
         xs, ys = self._unvisited(xs, ys)
-        values = [*_flat(map(dict.values, xs))], [*_flat(map(dict.values, ys))]
+        base: Any = OrderedDict if xs and isinstance(xs[0], OrderedDict) else dict
+        values = [*_flat(map(base.values, xs))], [*_flat(map(base.values, ys))]
         return self._sequences(xs, ys) and self.same(*values)
 
     def _sets(self, xs: Column, ys: Column) -> bool:
@@ -108,6 +121,8 @@ class Comparison:
 
     def _attributes(self, xs: Column, ys: Column) -> bool:
         ours, theirs = records.attributes_of_all(xs), records.attributes_of_all(ys)
+        if self._of_kept and (changed := _not_shared(ours, theirs)) is not None:
+            return self.same(*changed)
         for name in set().union(*ours, *theirs):
             try:
                 columns = [x[name] for x in ours], [y[name] for y in theirs]
@@ -196,6 +211,23 @@ def _rule(cls: Any) -> Callable[[Comparison, Column, Column], bool]:
     if records.fields(cls) is not None:
         return Comparison._records
     return Comparison._objects if cls.__eq__ is object.__eq__ else Comparison._equal
+
+
+def _not_shared(
+    ours: list[dict[str, Any]], theirs: list[dict[str, Any]]
+) -> tuple[Column, Column] | None:
+    """Return the attributes that are not one object on both sides.
+
+    Returns None unless the records have the same attributes, and all of them are immutable.
+    """
+    xs = [*_flat(map(dict.values, ours))]
+    if not all_of_types(xs, IMMUTABLE) or [*map(len, ours)] != [*map(len, theirs)]:
+        return None
+    if [*_flat(ours)] != [*_flat(theirs)]:
+        return None
+    ys = [*_flat(map(dict.values, theirs))]
+    differs = [*map(is_not, xs, ys)]
+    return [*compress(xs, differs)], [*compress(ys, differs)]
 
 
 def _wall_clock(moment: datetime | time) -> tuple[str, str | None, int]:

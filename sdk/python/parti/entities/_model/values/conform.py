@@ -9,15 +9,17 @@ from __future__ import annotations
 import contextlib
 import copy
 from collections import deque
+from collections.abc import Collection, Iterable, Iterator
 from enum import Enum
-from operator import is_
-from typing import Any
+from itertools import chain, islice, repeat
+from operator import attrgetter, is_
+from typing import Any, Final
 
 from msgspec import ValidationError
 
 from parti.entities._model.values import records, unknown
 from parti.entities._model.values.annotations import AS_0_8, as_release_0_8
-from parti.entities._model.values.compare import is_mutable, reachable
+from parti.entities._model.values.compare import CONTAINERS, Column, is_mutable, reachable
 from parti.entities._model.values.decoding import SAVED, build
 from parti.entities._model.values.hints import (
     ANYTHING,
@@ -30,6 +32,11 @@ from parti.entities._model.values.hints import (
 )
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_numpy
+
+_BULK_ITEMS_MIN: Final = 16  # a shorter container is quicker to convert than to check first
+_BULK_ITEMS_MAX: Final = 128  # if one of these needs a conversion, each is looked at
+_NEVER: Final[Iterator[bool]] = repeat(False)
+_flat: Final = chain.from_iterable
 
 
 class MaskedSecretError(TypeError):
@@ -54,6 +61,7 @@ class Conformer:
         self._keep_types = False
         self._to_builtins = to_builtins
         self.converted = ""  # describes a conversion whose result is not equal to the original
+        self.has_copied = False  # an object occurred twice
         self.has_kept = False  # `lenient.py` has left a part that is not as annotated
         self._may_drop = may_drop
         self._seen: dict[int, object] = {}
@@ -80,7 +88,7 @@ class Conformer:
             return self._converted(value, hint)
         if is_mutable(value):
             if id(value) in self._seen:
-                value = copy.deepcopy(value)
+                value, self.has_copied = copy.deepcopy(value), True
             self._seen[id(value)] = value
         if records.fields(type(value)) is not None:
             self._record(value, option)
@@ -89,6 +97,47 @@ class Conformer:
         elif isinstance(value, list | tuple | set | frozenset | deque):
             return self._sequence(value, option)
         return value
+
+    def needs_no_conversion(self, values: Column, hint: Any) -> bool:
+        """Return whether `conform` would certainly change nothing; then note the values as seen.
+
+        It follows the steps of `conform` for whole columns of values, which is many times faster.
+        """
+        found: dict[int, object] = {}
+        with contextlib.suppress(Exception):  # `conform` reports it
+            if self._are_annotated([(values, hint)], found):
+                self._seen |= found
+                return True
+        return False
+
+    def _are_annotated(self, pending: list[tuple[Column, Any]], found: dict[int, object]) -> bool:
+        while pending:
+            column, hint = pending.pop()
+            classes = {*map(type, column)}
+            for cls in classes:
+                some = column if len(classes) == 1 else [x for x in column if type(x) is cls]
+                option = matching(some[0], hint)
+                if option is None or (self._to_builtins and _may_become_builtin(some)):
+                    return False
+                # A cycle may consist of tuples and frozen records alone.
+                if is_mutable(some[0]) or records.fields(cls) is not None:
+                    ids, count = dict(zip(map(id, some), some, strict=True)), len(found)
+                    found |= ids
+                    if len(found) < count + len(some) or not self._seen.keys().isdisjoint(ids):
+                        return False
+                if cls is option.cls or AS_0_8.get() or records.fields(cls) is None:
+                    pending += _columns(some, option)
+                    continue
+                with as_release_0_8():  # as in `_record`
+                    if not self._are_annotated([*_columns(some, option)], found):
+                        return False
+        return True
+
+    def _are_unchanged(self, values: Collection[Any], hint: Any) -> Iterator[bool]:
+        """Yield for each value whether it is known to need no conversion."""
+        rest = iter(values)
+        while chunk := [*islice(rest, _BULK_ITEMS_MAX)]:
+            yield from repeat(self.needs_no_conversion(chunk, hint), len(chunk))
 
     def _converted(self, value: Any, hint: Any) -> Any:
         # Release 0.8 may have kept a bare generic model, or have turned its records into dicts.
@@ -124,11 +173,10 @@ class Conformer:
                 return self._record(record, option)
         model = records.is_model(cls)
         by_value = model and cls.model_config.get("use_enum_values")
-        generic = members(option.hint) if option.args and not model else {}
-        for name, field in (records.fields(cls) or {}).items():
+        for name, hint in _field_hints(cls, option).items():
             value = getattr(record, name)
             try:
-                result = self.conform(value, generic.get(name, field.hint))
+                result = self.conform(value, hint)
             except (ValidationError, TypeError) as error:
                 if by_value or (model and type(error) is not _TypeChangeError):
                     continue  # pydantic has its own types and rules, and has checked the value
@@ -141,8 +189,14 @@ class Conformer:
 
     def _mapping(self, mapping: dict[Any, Any], option: Option) -> None:
         key_hint, hint, named = entry_hints(option)
+        keys = values = _NEVER
+        if len(mapping) >= _BULK_ITEMS_MIN and not named:
+            keys = self._are_unchanged(mapping, key_hint)
+            values = self._are_unchanged(mapping.values(), hint)
         entries = {
-            self.conform(key, key_hint): self.conform(value, named.get(key, hint))
+            (key if next(keys) else self.conform(key, key_hint)): (
+                value if next(values) else self.conform(value, named.get(key, hint))
+            )
             for key, value in mapping.items()
         }
         if len(entries) < len(mapping):
@@ -151,8 +205,60 @@ class Conformer:
             refill(mapping, entries)
 
     def _sequence(self, sequence: Any, option: Option) -> Any:
-        items = [self.conform(*pair) for pair in zip(sequence, item_hints(option), strict=False)]
+        hints, known = item_hints(option), _NEVER
+        if len(sequence) >= _BULK_ITEMS_MIN and isinstance(hints, repeat):
+            known = self._are_unchanged(sequence, next(hints))
+        parts = zip(sequence, hints, known, strict=False)
+        items = [x if is_known else self.conform(x, hint) for x, hint, is_known in parts]
         return sequence if all(map(is_, items, sequence)) else refill(sequence, items)
+
+
+def has_annotated_types(value: Any, hint: Any) -> bool:
+    """Return whether `conform` would at most copy the objects that occur twice in a value."""
+    pending = [([value], hint)]
+    seen: dict[int, dict[int, Any]] = {}  # by the id of an annotation, the objects that have it
+    for column, inner in pending:
+        known = seen.setdefault(id(inner), {})
+        new = {id(x): x for x in column if id(x) not in known}
+        known |= new
+        for cls in {*map(type, new.values())}:
+            some = [x for x in new.values() if type(x) is cls]
+            if (option := matching(some[0], inner)) is None:
+                return False
+            pending += _columns(some, option)
+    return True
+
+
+def _columns(values: Column, option: Option) -> Iterable[tuple[Column, Any]]:
+    """Return the parts of values of one class, in columns that each have one annotation."""
+    cls = type(values[0])
+    if records.fields(cls) is not None:
+        return [([*map(attrgetter(x), values)], y) for x, y in _field_hints(cls, option).items()]
+    if not issubclass(cls, CONTAINERS):
+        return ()
+    if issubclass(cls, dict):
+        key_hint, hint, named = entry_hints(option)
+        keys = [*_flat(values)]
+        if not named:
+            return (keys, key_hint), ([*_flat(map(cls.values, values))], hint)
+        parts = (([x[y] for x in values if y in x], named.get(y, hint)) for y in {*keys})
+        return (keys, key_hint), *parts
+    if isinstance(hints := item_hints(option), repeat):
+        return [([*_flat(values)], next(hints))]
+    return zip(map(list, zip(*values, strict=True)), hints, strict=False)
+
+
+def _field_hints(cls: type, option: Option) -> dict[str, Any]:
+    generic = members(option.hint) if option.args and not records.is_model(cls) else {}
+    return {name: generic.get(name, x.hint) for name, x in (records.fields(cls) or {}).items()}
+
+
+def _may_become_builtin(values: Column) -> bool:
+    """Return whether values of one class are another library's, or models with extra fields."""
+    cls = type(values[0])
+    if records.is_model(cls):
+        return any(x.model_extra for x in values)
+    return bool(base_of(cls)) or is_numpy(values[0])
 
 
 def refill(container: Any, content: Any) -> Any:

@@ -1,37 +1,52 @@
-"""Copies decoded values, which spares a turn from decoding what has not changed."""
+"""Copies decoded values, which spares a turn from decoding what has not changed.
+
+Like `compare.py`, it works on whole columns of values, with built-in functions.
+"""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable
-from datetime import date, datetime, time, timedelta
-from decimal import Decimal
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
+from itertools import chain, compress, count, islice, repeat
+from operator import attrgetter, ne, setitem
 from typing import Any, Final, get_origin
-from uuid import UUID
 
 import msgspec
 from msgspec import Raw
 
 from parti.entities._model.values import records
-from parti.entities._model.values.compare import SCALARS
+from parti.entities._model.values.compare import CONTAINERS, IMMUTABLE, SCALARS, Column
 from parti.entities._model.values.decoding import Reader
+from parti.entities._model.values.exact_types import all_of_types
 from parti.entities._model.values.hints import Option, mentioned, options, per_class
-from parti.entities._model.values.plain import pack
+from parti.entities._model.values.plain import pack, unpack
+from parti.entities._model.values.scalars import base_of, is_value_type
 
 STATE_BYTES_MIN = 4 << 10  # a smaller state is decoded about as fast as it is copied
+MODEL_BYTES_MIN = 512  # the same for pydantic models, which are decoded more slowly
 ORDINARY_BYTES_MIN = 32 << 10  # the same for ordinary values, which are decoded faster
 
-_IMMUTABLE: Final = frozenset({*SCALARS, Decimal, UUID, date, datetime, time, timedelta})
-_all_immutable: Final = _IMMUTABLE.issuperset
-_raw_items: Final = msgspec.msgpack.Decoder(list[Raw]).decode
-_raw_entries: Final = msgspec.msgpack.Decoder(dict[Any, Raw]).decode
+_BASES: Final[tuple[Any, ...]] = (defaultdict, OrderedDict, *CONTAINERS)
+_BUILT_IN: Final = (list, tuple, set, frozenset, dict)
+_BY_ITEM: Final = (list, tuple, deque, dict, OrderedDict, Counter, defaultdict)
+_PRIVATE: Final = "__pydantic_private__"
+_FIELDS_SET: Final = "__pydantic_fields_set__"
+_copy_struct: Final = attrgetter("__copy__")(msgspec.Struct)
+_DICT: Final = attrgetter("__dict__")
+_flat: Final = chain.from_iterable
+raw_items: Final = msgspec.msgpack.Decoder(list[Raw]).decode
+raw_entries: Final = msgspec.msgpack.Decoder(dict[Any, Raw]).decode
 
 Values = dict[str, Any]
 
 
 class CannotCopyError(TypeError):
     """A value has a part that only decoding can recreate."""
+
+
+class OrdinaryFields(dict[str, Any]):
+    """The kept copy of an ordinary state, which lacks the fields that have dataclasses."""
 
 
 class OrdinaryCopier:
@@ -48,9 +63,10 @@ class OrdinaryCopier:
         self._rest = Reader(msgspec.defstruct(name, list(decoded.items()))) if decoded else None
         self.has_containers = any(self._copiers.values())  # without any, a copy saves nothing
 
-    def copied(self, values: Values) -> Values:
+    def copied(self, values: Values) -> OrdinaryFields:
         """Return a copy of the fields that have no dataclasses."""
-        return {x: copy(values[x]) if copy else values[x] for x, copy in self._copiers.items()}
+        copiers = self._copiers.items()
+        return OrdinaryFields({x: copy(values[x]) if copy else values[x] for x, copy in copiers})
 
     def restored(self, kept: Values, state: bytes) -> Values:
         """Return new values for all fields of a state, from what `copied` has returned for it."""
@@ -67,6 +83,8 @@ def has_records(hint: Any) -> bool:
 
 def _by_annotation(hint: Any) -> Callable[[Any], Any] | None:
     """Return a function that copies an ordinary value without records; None if it is immutable."""
+    if hint is Any:
+        return _untyped
     accepted = options(hint)
     rules = {x.cls: _container_by_annotation(x) for x in accepted if x.cls in (list, set, dict)}
     if not rules:
@@ -77,115 +95,292 @@ def _by_annotation(hint: Any) -> Callable[[Any], Any] | None:
 
 
 def _container_by_annotation(option: Option) -> Callable[[Any], Any]:
-    copy = _by_annotation(option.args[-1]) if option.args else None
+    copy = _by_annotation(option.args[-1] if option.args else Any)
     if copy is None or option.cls is set:
         shallow: Callable[[Any], Any] = option.cls.copy
         return shallow
+    if copy is _untyped:
+        return _untyped_items if option.cls is list else _untyped_values
     if option.cls is list:
         return lambda items: [*map(copy, items)]
     return lambda entries: dict(zip(entries, map(copy, entries.values()), strict=True))
 
 
-def copied(value: Any) -> Any:
-    """Return a deep copy of a decoded value, without running the application's code."""
-    if type(value) in _IMMUTABLE:
+def _untyped(value: Any) -> Any:
+    return value if type(value) in SCALARS else unpack(pack(value))
+
+
+def _untyped_items(items: list[Any]) -> Any:
+    return items.copy() if all_of_types(items, SCALARS) else _untyped(items)
+
+
+def _untyped_values(entries: dict[Any, Any]) -> dict[Any, Any]:
+    if all_of_types(entries.values(), SCALARS):
+        return entries.copy()
+    return dict(zip(entries, _untyped([*entries.values()]), strict=True))
+
+
+def copied(value: Any, *, without_hooks: bool = False) -> Any:
+    """Return a deep copy of a decoded value, without running the application's code.
+
+    `without_hooks` says that decoding it has run none either. Otherwise only records with a
+    `__dict__` in built-in containers are copied, and only if no attribute can be a shared object.
+    """
+    if type(value) in IMMUTABLE:
         return value
-    originals: list[Any] = []
-    copy = _copier(type(value))(value, originals)
-    if len({*map(id, originals)}) < len(originals):
-        raise CannotCopyError  # a hook has put one object into two places
+    try:
+        [copy] = _Copying(without_hooks=without_hooks).column([value])
+    except TypeError:  # a subclass in C, such as NumPy's float64, refuses the `__new__` of its base
+        raise CannotCopyError from None
     return copy
 
 
-def decode_changes(reader: Reader, data: bytes, before: bytes, kept: Any) -> Any:
-    """Decode a field. Items of a list or dict that are encoded as `before` come from `kept`."""
-    cls = get_origin(reader.hint)  # `Annotated` could constrain or reorder the whole collection
-    if cls is not type(kept) or cls not in (list, dict):
-        return reader.unpack(data)
-    known = defaultdict(list)
-    for part, item in zip(_parts(before, cls), kept.items() if cls is dict else kept, strict=True):
-        known[part].append(item)
-    parts = _parts(data, cls)
-    items = [known[part].pop() if known.get(part) else records.MISSING for part in parts]
-    new = [at for at, item in enumerate(items) if item is records.MISSING]
-    if cls is list:
-        decoded = reader.unpack(pack([Raw(parts[at][1]) for at in new]))
+def refilled(container: Any, content: Iterable[Any]) -> Any:
+    """Return a new container with the class and the settings of one, and other items or pairs."""
+    if (cls := type(container)) is dict or cls is list:
+        return cls(content)
+    base = _base(cls)
+    if base in (tuple, frozenset):
+        return base.__new__(cls, content)
+    copy = base.__new__(cls)
+    if base is deque:
+        base.__init__(copy, content, container.maxlen)
+    elif base is defaultdict:
+        base.__init__(copy, container.default_factory, content)
     else:
-        decoded = reader.unpack(pack({parts[at][0]: Raw(parts[at][1]) for at in new})).items()
-    for at, item in zip(new, decoded, strict=True):
-        items[at] = item
-    return cls(items)
-
-
-def _parts(data: bytes, cls: type) -> list[tuple[Any, bytes]]:
-    """Return the key and the encoding of each item of an encoded dict or list."""
-    if cls is list:
-        return [(None, bytes(raw)) for raw in _raw_items(data)]
-    return [(key, bytes(raw)) for key, raw in _raw_entries(data).items()]
-
-
-# -- copying. Each function appends the mutable objects that it copies to `originals`.
+        base.__init__(copy, content)
+    return copy
 
 
 @per_class
-def _copier(cls: Any) -> Callable[[Any, list[Any]], Any]:
-    if cls in (list, set, tuple, frozenset):
-        return _collection
-    if cls is dict:
-        return _dict
-    if issubclass(cls, Enum) or cls is msgspec.UnsetType:
-        return lambda value, _: value
-    if records.fields(cls) is None or cls.__new__ is not object.__new__:
-        return _refuse
-    if records.is_model(cls):
-        return _model
-    return _refuse if records.has_slots(cls) else _dataclass
+def can_refill(cls: type) -> bool:
+    """Return whether a class is a container that `refilled` creates without application code."""
+    if not issubclass(cls, CONTAINERS) or issubclass(cls, Enum):
+        return False
+    base, names = _base(cls), ("__iter__", "__len__", "__setitem__", "items", "values")
+    is_alike = all(getattr(cls, name, None) is getattr(base, name, None) for name in names)
+    return is_alike and records.slots(cls) == records.slots(base)
 
 
-def _refuse(_value: Any, _originals: list[Any]) -> Any:
-    raise CannotCopyError
+@per_class
+def _base(cls: Any) -> Any:
+    return next(base for base in _BASES if issubclass(cls, base))
 
 
-def _collection(items: Any, originals: list[Any]) -> Any:
-    cls = type(items)
-    if cls is list or cls is set:
-        originals.append(items)
-    if _all_immutable(map(type, items)):
-        return cls(items)
-    return cls([x if type(x) in _IMMUTABLE else _copier(type(x))(x, originals) for x in items])
+def decode_changes(reader: Reader, data: bytes, before: bytes, kept: Any) -> Any:
+    """Decode a field. Items of a sequence or dict that are encoded as `before` come from `kept`."""
+    cls = get_origin(reader.hint)  # `Annotated` could constrain or reorder the whole collection
+    if cls is not type(kept) or cls not in _BY_ITEM or reader.is_decoded_quickly:
+        return reader.unpack(data)
+    if cls not in (list, dict) and not reader.is_decoded_alike:
+        return reader.unpack(data)
+    if cls is tuple and Ellipsis not in options(reader.hint)[0].args:
+        return reader.unpack(data)
+    is_dict = isinstance(kept, dict)
+    parts, old = _parts(data, is_dict=is_dict), [*(kept.items() if is_dict else kept)]
+    found = positions(parts, _parts(before, is_dict=is_dict))
+    new = [parts[at] for at, position in enumerate(found) if position is None]
+    if is_dict:
+        decoded = reader.unpack(pack({key: Raw(item) for key, item in new})).items()
+    else:
+        decoded = reader.unpack(pack([*map(Raw, new)]))
+    fresh = iter(decoded)
+    return refilled(kept, [next(fresh) if at is None else old[at] for at in found])
 
 
-def _dict(entries: dict[Any, Any], originals: list[Any]) -> dict[Any, Any]:
-    if _all_immutable(map(type, entries)):
-        return _with_copied_values(entries, originals)
-    keys = _collection(tuple(entries), originals)
-    return dict(zip(keys, _with_copied_values(entries, originals).values(), strict=True))
+def positions(new: Sequence[Any], old: Sequence[Any]) -> list[int | None]:
+    """Return for each new item the position of an equal old one, or None. Each is used once."""
+    edited = [*islice(compress(count(), map(ne, new, old)), 2)]
+    if len(edited) < 2 and len(new) >= len(old):  # the usual turn appends, or edits one item
+        found: list[int | None] = [*range(len(old)), *repeat(None, len(new) - len(old))]
+        for at in edited:
+            found[at] = None
+        return found
+    known = defaultdict(list)
+    for at in reversed(range(len(old))):  # so that equal items keep their order
+        known[old[at]].append(at)
+    return [free.pop() if (free := known.get(item)) else None for item in new]
 
 
-def _with_copied_values(entries: dict[Any, Any], originals: list[Any]) -> dict[Any, Any]:
-    originals.append(entries)
-    copy = entries.copy()
-    for key, value in entries.items():
-        if type(value) not in _IMMUTABLE:
-            copy[key] = _copier(type(value))(value, originals)
-    return copy
+def _parts(data: bytes, *, is_dict: bool) -> list[Any]:
+    """Return the encoding of each item of an encoded list, or with its key for a dict."""
+    if not is_dict:
+        return [*map(bytes, raw_items(data))]
+    entries = raw_entries(data)
+    return [*zip(entries, map(bytes, entries.values()), strict=True)]
 
 
-def _dataclass(record: Any, originals: list[Any]) -> Any:
-    cls, held = type(record), record.__dict__
-    for name in held.keys() - (records.fields(cls) or {}).keys():
-        if type(held[name]) not in _IMMUTABLE:
-            raise CannotCopyError  # a hook has set this attribute, perhaps to a shared object
-    copy = object.__new__(cls)
-    object.__setattr__(copy, "__dict__", _with_copied_values(held, originals))
-    return copy
+class _Copying:
+    """One deep copy. Each rule copies a column of one class, and may return an immutable one."""
 
+    def __init__(self, *, without_hooks: bool) -> None:
+        self._originals: set[int] = set()  # the ids of the mutable objects that were copied
+        self._without_hooks = without_hooks
+        self._rule = _rule if without_hooks else _rule_after_hooks
 
-def _model(model: Any, originals: list[Any]) -> Any:
-    if model.__pydantic_private__ is not None:
+    def column(self, values: Column) -> Column:
+        """Return copies of the values, or the given list if they need none."""
+        if all_of_types(values, IMMUTABLE):
+            return values
+        classes = {*map(type, values)}
+        if len(classes) == 1:
+            return self._rule(type(values[0]))(self, values)
+        copies = {}
+        for cls in classes:
+            copies[cls] = iter(self._rule(cls)(self, [x for x in values if type(x) is cls]))
+        return [*map(next, map(copies.__getitem__, map(type, values)))]
+
+    def _note(self, column: Column) -> None:
+        """Refuse objects that a hook has put into two places, which also ends a cycle."""
+        expected = len(self._originals) + len(column)
+        self._originals.update(map(id, column))
+        if len(self._originals) < expected:
+            raise CannotCopyError
+
+    def _shared(self, column: Column) -> Column:
+        return column
+
+    def _refused(self, _column: Column) -> Column:
         raise CannotCopyError
-    copy, extra = _dataclass(model, originals), model.__pydantic_extra__
-    object.__setattr__(copy, "__pydantic_private__", None)
-    object.__setattr__(copy, "__pydantic_fields_set__", set(model.__pydantic_fields_set__))
-    object.__setattr__(copy, records.EXTRA, None if extra is None else _dict(extra, originals))
-    return copy
+
+    def _secrets(self, column: Column) -> Column:
+        is_immutable = all_of_types([x.get_secret_value() for x in column], IMMUTABLE)
+        return column if is_immutable else self._refused(column)
+
+    def _scalars(self, column: Column) -> Column:
+        """Copy instances of a subclass of a scalar, which can be given attributes."""
+        _check_bare(column)
+        base = base_of(cls := type(column[0]))
+        return [base.__new__(cls, *base.__getnewargs__(x)) for x in column]
+
+    def _bytearrays(self, column: Column) -> Column:
+        self._note(column)
+        return [*map(bytearray, column)]
+
+    def _sequences(self, column: Column) -> Column:
+        cls, items = type(column[0]), [*_flat(column)]
+        if not issubclass(cls, tuple | frozenset):
+            self._note(column)
+        copies = self.column(items)
+        parts = column if copies is items else _divided(copies, column)
+        if cls in (list, tuple, set, frozenset):
+            return [*map(cls, parts)]
+        _check_bare(column)
+        return [*map(refilled, column, parts)]
+
+    def _dicts(self, column: Column) -> Column:
+        cls = type(column[0])
+        keys, values = [*_flat(column)], [*_flat(map(cls.values, column))]
+        self._note(column)
+        new_keys, new_values = self.column(keys), self.column(values)
+        if cls is dict and new_keys is keys and new_values is values:
+            return [*map(dict.copy, column)]
+        parts = _divided(zip(new_keys, new_values, strict=True), column)
+        if cls is dict:
+            return [*map(dict, parts)]
+        _check_bare(column)
+        return [*map(refilled, column, parts)]
+
+    def _records(self, column: Column) -> Column:
+        cls = type(column[0])
+        held: list[Values] = [*map(dict.copy, map(_DICT, column))]
+        self._note(column)
+        for name in records.cache_names(cls) if self._without_hooks else ():
+            _run(map(dict.pop, held, repeat(name), repeat(None)))  # a serializer may have filled it
+        if not all_of_types(_flat(map(dict.values, held)), IMMUTABLE):
+            for name in set().union(*held):
+                having = [x for x in held if name in x]
+                values = [x[name] for x in having]
+                self._check_declared(cls, name, values)
+                if (new := self.column(values)) is not values:
+                    _run(map(setitem, having, repeat(name), new))
+        copies = [*map(object.__new__, repeat(cls, len(column)))]
+        _assign(copies, "__dict__", held)
+        if records.is_model(cls):
+            if names := cls.__private_attributes__.keys():
+                private = (getattr(x, _PRIVATE) or {} for x in column)
+                if not all(names <= x.keys() for x in private):
+                    raise CannotCopyError  # reading an exact form runs a hook for the missing one
+            _assign(copies, _FIELDS_SET, [*map(set, map(attrgetter(_FIELDS_SET), column))])
+            if not cls.__pydantic_root_model__:  # which has the next two in its `__dict__`
+                hidden = [*map(attrgetter(_PRIVATE), column)]
+                self._check_declared(cls, _PRIVATE, hidden)
+                _assign(copies, _PRIVATE, self.column(hidden))
+                extras = [*map(attrgetter(records.EXTRA), column)]
+                _assign(copies, records.EXTRA, self.column(extras))
+        return copies
+
+    def _slots(self, column: Column) -> Column:
+        cls = type(column[0])
+        self._note(column)
+        is_struct = issubclass(cls, msgspec.Struct)
+        new = map(_copy_struct, column) if is_struct else map(object.__new__, map(type, column))
+        copies = [*new]
+        for name in records.slots(cls):
+            values = [getattr(x, name, records.MISSING) for x in column]
+            parts = self.column(values)
+            if not is_struct:
+                _assign(copies, name, parts)
+            elif parts is not values:
+                _run(map(msgspec.structs.force_setattr, copies, repeat(name), parts))
+        return copies
+
+    def _check_declared(self, cls: type, name: str, values: Column) -> None:
+        is_declared = self._without_hooks or name in (records.fields(cls) or ())
+        if not (is_declared or all_of_types(values, IMMUTABLE)):
+            raise CannotCopyError  # a hook has set this attribute, perhaps to a shared object
+
+
+@per_class
+def _rule(cls: Any) -> Callable[[_Copying, Column], Column]:
+    # ruff: noqa: SLF001 - the rules are private to this module
+    if cls in IMMUTABLE or issubclass(cls, Enum) or cls is msgspec.UnsetType:
+        return _Copying._shared
+    if issubclass(cls, CONTAINERS):
+        rule = _Copying._dicts if issubclass(cls, dict) else _Copying._sequences
+        return rule if can_refill(cls) else _REFUSED
+    if records.fields(cls) is not None:
+        if not (cls.__new__ is object.__new__ or issubclass(cls, msgspec.Struct)):
+            return _REFUSED
+        if issubclass(cls, msgspec.Struct) and records.has_hooks(cls):
+            return _REFUSED  # even reading an exact form runs that hook
+        if not cls.__dictoffset__:
+            return _Copying._slots
+        is_mixed = records.slots(cls) or issubclass(cls, msgspec.Struct)
+        return _REFUSED if is_mixed else _Copying._records
+    if base_of(cls) in SCALARS:
+        return _REFUSED if records.slots(cls) else _Copying._scalars
+    if hasattr(cls, "get_secret_value"):
+        return _Copying._secrets if is_value_type(cls) else _REFUSED
+    if cls is bytearray:
+        return _Copying._bytearrays
+    is_immutable = is_value_type(cls) and cls.__hash__ is not None  # unlike pydantic's NameEmail
+    return _Copying._shared if is_immutable else _REFUSED
+
+
+_REFUSED: Final = _Copying._refused
+
+
+@per_class
+def _rule_after_hooks(cls: Any) -> Callable[[_Copying, Column], Column]:
+    is_simple = cls in IMMUTABLE or cls in _BUILT_IN or issubclass(cls, Enum | msgspec.UnsetType)
+    return _rule(cls) if is_simple or _rule(cls) is _Copying._records else _REFUSED
+
+
+def _check_bare(column: Column) -> None:
+    """Refuse instances of a subclass of a built-in type if a hook has given one an attribute."""
+    if type(column[0]).__dictoffset__ and any(map(vars, column)):
+        raise CannotCopyError
+
+
+def _divided(items: Iterable[Any], containers: Column) -> Iterable[Iterable[Any]]:
+    """Return the items in parts that are as long as the containers. Consume them in order."""
+    return map(islice, repeat(iter(items)), map(len, containers))
+
+
+def _assign(column: Column, name: str, values: Column) -> None:
+    _run(map(object.__setattr__, column, repeat(name), values))
+
+
+def _run(calls: Iterable[object]) -> None:
+    deque(calls, 0)

@@ -58,6 +58,7 @@ _CONTAINERS: Final[dict[str, Any]] = {
     x.__name__: x for x in (defaultdict, OrderedDict, Counter, *CONTAINERS)
 }
 _FACTORIES: Final = {x.__name__: x for x in (*SCALARS, *CONTAINERS, Counter, Decimal)}
+_HOOK_MARK: Final = pack("h") + pack(True)
 _HAS_VARIABLE: Final = re.compile(r"\[.*(TypeVar|[~+-][A-Z_])")  # depends on the version of Python
 
 
@@ -240,6 +241,11 @@ def read_for_upgrade(node: Any, scope: Scope, named: Named) -> Any:
     return inner(content)
 
 
+def runs_hooks(data: bytes) -> bool:
+    """Return False if certainly no record in an encoded tree has the key "h"."""
+    return _HOOK_MARK in data
+
+
 def without_plain(node: Any) -> Any:
     """Return a tree without the fields under "p", which the value's plain form has too."""
     if isinstance(node, list):
@@ -277,7 +283,7 @@ def _read_leaf(node: dict[str, Any], scope: Scope) -> Any:
 def _read_container(node: dict[str, Any], scope: Scope, inner: Callable[[Any], Any]) -> Any:
     base, content = _CONTAINERS[node["t"]], node["v"]
     cls = _find(node["c"], scope, lambda cls: issubclass(cls, base)) if "c" in node else base
-    items = [] if issubclass(base, dict) else inner(content)
+    items: Any = [] if issubclass(base, dict) else [*map(inner, content)]
     if base in (set, frozenset):
         items = map(hashable, items)
     if base in (tuple, frozenset):

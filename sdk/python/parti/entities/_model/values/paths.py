@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 import msgspec
 
 from parti.entities._model.values import records
+from parti.entities._model.values.compare import CONTAINERS
+from parti.entities._model.values.hints import per_class
 from parti.entities._model.values.plain import pack
+from parti_common.formats.nesting import NESTING_LEVELS_MAX, TOO_DEEP
 
 _DEPTH_MAX: Final = 32  # a value may be circular
 
@@ -17,6 +20,27 @@ _DEPTH_MAX: Final = 32  # a value may be circular
 def unsendable_part(value: Any) -> str:
     """Return " at PATH" for the innermost part that cannot be encoded, or "" for the whole."""
     return _at(value, _is_unsendable)
+
+
+def refuse_too_deep(value: Any, title: str) -> None:
+    """Raise TypeError if a value that could not be encoded is nested beyond the limit."""
+    level = [value]
+    for _ in range(NESTING_LEVELS_MAX):
+        parts = (part for x in level for part in _held(x) if _is_level(type(part)))
+        if not (level := [*{id(part): part for part in parts}.values()]):
+            return
+    raise TypeError(f"{title} {TOO_DEEP}") from None
+
+
+@per_class
+def _is_level(cls: type) -> bool:
+    return issubclass(cls, CONTAINERS) or records.is_record(cls)
+
+
+def _held(value: Any) -> Iterable[Any]:
+    if isinstance(value, CONTAINERS):
+        return (*value, *value.values()) if isinstance(value, dict) else value
+    return [getattr(value, name, None) for name in records.fields(type(value)) or ()]
 
 
 def check_finite(plain: Any) -> None:

@@ -12,12 +12,12 @@ from collections.abc import Iterable, Mapping
 
 from parti.entities import _limits as limits
 from parti.entities._runtime.common import Common, DatabaseUnavailableError
-from parti.entities._runtime.records import Holding
+from parti.entities._runtime.records import HeldPartition
 from parti.entities.stores import Due
 
 
-async def survey_lanes(common: Common, held: Mapping[int, Holding]) -> None:
-    """Renew `Holding.blocked` where it is old. The next rescan finds the tells that were woken."""
+async def survey_lanes(common: Common, held: Mapping[int, HeldPartition]) -> None:
+    """Renew `HeldPartition.blocked` where it is old. The next rescan finds the woken tells."""
     now_ms = common.now_ms()
     stale = [
         x for x in held.values() if abs(now_ms - x.surveyed_ms) >= limits.BLOCKED_LANES_EVERY_MS
@@ -36,9 +36,9 @@ async def survey_lanes(common: Common, held: Mapping[int, Holding]) -> None:
             )
 
 
-def blocked_senders(holdings: Iterable[Holding], now_ms: int) -> tuple[dict[str, int], int]:
+def blocked_senders(partitions: Iterable[HeldPartition], now_ms: int) -> tuple[dict[str, int], int]:
     """Return the blocked lanes by the receiver's kind, and the longest time behind one tell."""
-    heads = [head for holding in holdings for head in holding.blocked.values()]
+    heads = [head for holding in partitions for head in holding.blocked.values()]
     since_ms = min((since_ms for _, since_ms in heads), default=now_ms)
     return Counter(kind for kind, _ in heads), max(0, now_ms - since_ms)
 

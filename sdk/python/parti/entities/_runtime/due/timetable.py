@@ -13,10 +13,10 @@ import math
 
 from parti.entities import _limits as limits
 from parti.entities._runtime.due.agenda import Queue, Room
-from parti.entities._runtime.records import Holding
+from parti.entities._runtime.records import HeldPartition
 
 # The time of the next poll, and a serial number: of equal times, the earlier take comes first.
-_Entry = tuple[float, int, Holding]
+_Entry = tuple[float, int, HeldPartition]
 
 
 class Timetable:
@@ -24,18 +24,18 @@ class Timetable:
 
     def __init__(self) -> None:
         self._numbers = itertools.count()
-        self._active: dict[Holding, int] = {}
-        self._idle: dict[Holding, _Entry] = {}
+        self._active: dict[HeldPartition, int] = {}
+        self._idle: dict[HeldPartition, _Entry] = {}
         self._sorted: list[_Entry] = []  # the values of `_idle`
 
-    def add(self, holding: Holding) -> None:
+    def add(self, holding: HeldPartition) -> None:
         self._active[holding] = next(self._numbers)
 
-    def remove(self, holding: Holding) -> None:
+    def remove(self, holding: HeldPartition) -> None:
         self.activate(holding)
         del self._active[holding]
 
-    def activate(self, holding: Holding) -> None:
+    def activate(self, holding: HeldPartition) -> None:
         """Examine a partition until it is idle again. A removed partition is ignored."""
         if entry := self._idle.pop(holding, None):
             del self._sorted[bisect.bisect_left(self._sorted, entry)]
@@ -55,7 +55,7 @@ class Timetable:
                 bisect.insort(self._sorted, entry)
         return queues
 
-    def next_polls(self, now_ms: int, room: Room) -> tuple[list[Holding], float]:
+    def next_polls(self, now_ms: int, room: Room) -> tuple[list[HeldPartition], float]:
         """Return the partitions to poll now, most overdue first, and the earliest poll's time."""
         entries = [(x.agenda.next_poll_ms(room), number, x) for x, number in self._active.items()]
         if room.new_queues:

@@ -1,7 +1,7 @@
 """Fails a turn whose unnamed reminder would replace a waiting one with other arguments.
 
-Both have their method's name, so the first would never run. A cell remembers the arguments that it
-has set last under such a name, so postponing a reminder again and again needs only one query.
+Both have their method's name, so the first would never run. A loaded entity remembers the last
+arguments that it has set under such a name, so postponing a reminder repeatedly needs one query.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from parti.entities._model.wire import PLANS, Plan, pack
 from parti.entities._runtime.code import ServedKind, target_of
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.lanes import stored_reminder
-from parti.entities._runtime.records import Cell, Effect
+from parti.entities._runtime.records import Effect, LoadedEntity
 
 
 class UnnamedReminders:
@@ -29,37 +29,37 @@ class UnnamedReminders:
 
     async def check(self, effect: Effect, turn: Turn) -> None:
         """Raise RuntimeError if the turn would lose a reminder, or GiveBack if that is unknown."""
-        cell = effect.cell
+        loaded = effect.loaded
         for name, plan, earlier in turn.unnamed:
-            own = self._digest(cell, plan)
+            own = self._digest(loaded, plan)
             if earlier is None:
                 is_running = effect.source is not None and effect.source.name == name
-                if is_running or (cell.reminded or {}).get(name) == own:
+                if is_running or (loaded.reminded or {}).get(name) == own:
                     continue
-                row = await stored_reminder(self._common, cell, name)
+                row = await stored_reminder(self._common, loaded, name)
                 if row is None:
                     continue
                 earlier = row.call  # noqa: PLW2901
-            if self._digest(cell, PLANS.unpack(earlier)) != own:
+            if self._digest(loaded, PLANS.unpack(earlier)) != own:
                 raise RuntimeError(
-                    f"the reminder {cell.id[0]}.{name} is already set with other arguments: give "
+                    f"the reminder {loaded.id[0]}.{name} is already set with other arguments: give "
                     "each its own name, or cancel the first to replace it"
                 )
 
-    def record(self, cell: Cell, turn: Turn) -> None:
+    def record(self, loaded: LoadedEntity, turn: Turn) -> None:
         """Remember the reminders of a turn that has succeeded."""
-        known = {x: y for x, y in (cell.reminded or {}).items() if x not in turn.reminders}
+        known = {x: y for x, y in (loaded.reminded or {}).items() if x not in turn.reminders}
         for name, plan, _ in turn.unnamed:
             if (last := turn.reminders.get(name)) and last[1] == pack(plan):
-                known[name] = self._digest(cell, plan)
-        cell.reminded = known or None
+                known[name] = self._digest(loaded, plan)
+        loaded.reminded = known or None
 
-    def _digest(self, cell: Cell, plan: Plan) -> bytes:
+    def _digest(self, loaded: LoadedEntity, plan: Plan) -> bytes:
         """Return a hash of a method and its arguments, whatever the order of their items."""
         given, data = plan.unwrapped(), b""
         try:
             _, method, arguments = target_of(
-                self._kinds, cell.id[0], plan.name, given, msgpack=plan.msgpack
+                self._kinds, loaded.id[0], plan.name, given, msgpack=plan.msgpack
             )
             if isinstance(method, Method):
                 data = method.digest(arguments)

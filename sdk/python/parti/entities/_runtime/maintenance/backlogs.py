@@ -28,7 +28,7 @@ async def cancel_batch(common: Common, effect: Effect, name: str) -> dict[str, o
         text = f"{name!r} is not a tell whose sender is known"
         raise RefusedError(f"{text}: cancel it with cancel-reminder, or name no tell")
     count, last, more = 0, None, False
-    async with aclosing(stored_rows(common, effect.cell, prefix)) as rows:
+    async with aclosing(stored_rows(common, effect.loaded, prefix)) as rows:
         async for row in rows:
             if more := len(effect.due) >= limits.CANCELLED_PER_COMMIT:
                 if last is not None and lane_of(last.name) == lane_of(row.name) != "":
@@ -37,6 +37,6 @@ async def cancel_batch(common: Common, effect: Effect, name: str) -> dict[str, o
                 break
             effect.due[row[:3]], last = None, row
             count += PLANS.unpack(row.call).method != CANCELLED
-    effect.cell.edits += 1
+    effect.loaded.edits += 1
     effect.size_bytes += len(effect.due) * limits.ROW_BYTES
     return {"cancelled": count, "more": more}

@@ -50,10 +50,10 @@ class Conversions:
 
     async def call(self, request: Request) -> bytes:
         """Convert an entity. The answer tells whether its row has changed, or why it cannot."""
-        cell = request.cell
-        assert cell.lock is not None
+        loaded = request.loaded
+        assert loaded.lock is not None
         await acquire_turn(request)
-        was_loaded = bool(cell.state)
+        was_loaded = bool(loaded.state)
         try:
             effect = await self._effect(request)
             saving = None if effect is None else self.admission.committer.add(effect)
@@ -64,39 +64,39 @@ class Conversions:
         except Exception as error:  # noqa: BLE001 - whatever the application's conversion raises
             return _reply(request, problem=f"{type(error).__name__}: {error}")
         finally:
-            cell.lock.release()
+            loaded.lock.release()
         if effect is None or saving is None:
-            await until_saved(cell)  # loading may have turned a list into a log
+            await until_saved(loaded)  # loading may have turned a list into a log
             reply = _reply(request)
         elif (outcome := await saving) is Outcome.REFUSED:
             reply = _reply(request, problem=effect.why)
         else:
             reply = concluded(outcome, effect, _reply(request, converted=True), msgpack=False)
         if not was_loaded:
-            self.admission.memory.unload(cell)  # so that it displaces no entity that is in use
+            self.admission.memory.unload(loaded)  # so that it displaces no entity that is in use
         return reply
 
     async def _effect(self, request: Request) -> Effect | None:
         """Return what brings the entity's row up to date, or None if it has none or is current."""
-        cell, kind = request.cell, request.target.kind
-        await until_saved(cell)
-        stored = (await self.common.entries.ask([cell.id])).get(cell.id)
-        await self.admission.prepare(request.message, cell, None if stored is None else kind)
+        loaded, kind = request.loaded, request.target.kind
+        await until_saved(loaded)
+        stored = (await self.common.entries.ask([loaded.id])).get(loaded.id)
+        await self.admission.prepare(request.message, loaded, None if stored is None else kind)
         if stored is None:
             return None
-        effect = Effect(cell, size_bytes=limits.ROW_BYTES, is_turn=False)
+        effect = Effect(loaded, size_bytes=limits.ROW_BYTES, is_turn=False)
         turn = Turn(f"{kind.name}.{CONVERT}", asyncio.current_task())
-        turn.logs = open_logs(self.common, cell, kind, turn)
+        turn.logs = open_logs(self.common, loaded, kind, turn)
         try:
-            if cell.is_new:  # it has only logs, and its next turn must find it without a state
-                effect.states[cell.id] = None
+            if loaded.is_new:  # it has only logs, and its next turn must find it without a state
+                effect.states[loaded.id] = None
             else:
                 await self.code.convert(effect, kind, turn)
         finally:
             turn.end()
         if turn.logs is not None:
             record_logs(effect, turn.logs, self.common.now_ms())
-        return None if effect.states.get(cell.id, stored) == stored else effect
+        return None if effect.states.get(loaded.id, stored) == stored else effect
 
 
 def _reply(request: Request, *, converted: bool = False, problem: str = "") -> bytes:

@@ -75,21 +75,21 @@ class Generators:
                     yield chunk
 
     async def _subscribe(self, request: Request) -> AsyncGenerator[bytes, None]:
-        cell, msgpack = request.cell, request.msgpack
-        fan_out = getattr(request.target.method, "fan_out", False)  # only Python's methods have it
-        with self._subscriptions.slot(cell, request.call.depth, fan_out=fan_out):
-            if not cell.state:
+        loaded, msgpack = request.loaded, request.msgpack
+        fan_out = request.target.method.fan_out
+        with self._subscriptions.slot(loaded, request.call.depth, fan_out=fan_out):
+            if not loaded.state:
                 await self._admission.load(request)
             yield b""  # confirms the subscription, whose first chunk may take long
             # Without an id, each run gets another from `id_for_calls`.
             call = replace(request.call, id="")
-            shared = SharedCall(call, cell.id[1], request.message.remaining, lambda: None)
+            shared = SharedCall(call, loaded.id[1], request.message.remaining, lambda: None)
             shared.given_headers, shared.subscription = request.message.headers, request.call
             shared.await_call = functools.partial(self._cleanups.call, request)
-            shared.logs = open_logs(self._common, cell, request.target.kind)
+            shared.logs = open_logs(self._common, loaded, request.target.kind)
             until_readable = functools.partial(self._admission.until_readable, request)
-            states = SavedStates(cell, until_readable, shared.logs)
-            watch = self._turns.code.watch(cell, states, request.target, shared, msgpack=msgpack)
+            states = SavedStates(loaded, until_readable, shared.logs)
+            watch = self._turns.code.watch(loaded, states, request.target, shared, msgpack=msgpack)
             try:
                 async with aclosing(watch):
                     async for chunk in SlicedChunks(watch, self._common.pauses):

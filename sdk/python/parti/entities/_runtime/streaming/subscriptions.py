@@ -13,7 +13,7 @@ from parti.entities import _limits as limits
 from parti.entities._model.logs import NO_LOGS, Logs
 from parti.entities._model.wire import pack
 from parti.entities._runtime.admission import BusyError, HeldCredits
-from parti.entities._runtime.records import Cell
+from parti.entities._runtime.records import LoadedEntity
 
 
 class Subscriptions:
@@ -24,25 +24,25 @@ class Subscriptions:
         self._count = 0
 
     @contextlib.contextmanager
-    def slot(self, cell: Cell, depth: int, *, fan_out: bool) -> Iterator[None]:
+    def slot(self, loaded: LoadedEntity, depth: int, *, fan_out: bool) -> Iterator[None]:
         """Count a subscription to an entity; raise BusyError above a limit."""
-        holding = cell.holding
+        holding = loaded.holding
         if self._count >= limits.SUBSCRIPTIONS_MAX:
             raise BusyError(_refusal("worker", self._count, fan_out=fan_out))
         if holding.subscriptions >= limits.SUBSCRIPTIONS_PER_PARTITION_MAX:
             raise BusyError(_refusal("partition", holding.subscriptions, fan_out=fan_out))
-        self._held.take(cell, depth)
-        self._add(cell, 1)
+        self._held.take(loaded, depth)
+        self._add(loaded, 1)
         try:
             yield
         finally:
-            self._add(cell, -1)
-            self._held.give_back(cell)
+            self._add(loaded, -1)
+            self._held.give_back(loaded)
 
-    def _add(self, cell: Cell, count: int) -> None:
+    def _add(self, loaded: LoadedEntity, count: int) -> None:
         self._count += count
-        cell.holding.subscriptions += count
-        cell.subscriptions += count
+        loaded.holding.subscriptions += count
+        loaded.subscriptions += count
 
 
 def _refusal(scope: str, count: int, *, fan_out: bool) -> str:
@@ -63,11 +63,11 @@ class SavedStates:
     """
 
     def __init__(
-        self, cell: Cell, until_readable: Callable[[], Awaitable[None]], logs: Logs | None
+        self, loaded: LoadedEntity, until_readable: Callable[[], Awaitable[None]], logs: Logs | None
     ) -> None:
         self._logs = logs
         self._bounds = NO_LOGS
-        self._cell = cell
+        self._loaded = loaded
         self._until_readable = until_readable
         self._state = b""
         # A hash of the last state. It lets a subscriber that comes back see whether it missed one.
@@ -77,11 +77,14 @@ class SavedStates:
         return self
 
     async def __anext__(self) -> bytes:
-        cell = self._cell
-        while (cell.state, cell.logs) == (self._state, self._bounds) and not cell.holding.dropped:
-            cell.changed = cell.changed or asyncio.Event()
-            await cell.changed.wait()
-        state, self._bounds = cell.state, cell.logs
+        loaded = self._loaded
+        while (loaded.state, loaded.logs) == (
+            self._state,
+            self._bounds,
+        ) and not loaded.holding.dropped:
+            loaded.changed = loaded.changed or asyncio.Event()
+            await loaded.changed.wait()
+        state, self._bounds = loaded.state, loaded.logs
         await self._until_readable()
         if self._logs is not None:
             self._logs.saved = self._bounds

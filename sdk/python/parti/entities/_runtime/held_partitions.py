@@ -21,7 +21,7 @@ from parti.entities._runtime.due.timetable import Timetable
 from parti.entities._runtime.indexed_receipts import IndexedReceipts
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.receipts import Receipts
-from parti.entities._runtime.records import Holding
+from parti.entities._runtime.records import HeldPartition
 from parti.entities._runtime.saved_rows import SavedRows
 from parti.entities.stores import Fence, Taken
 from parti.entities.stores._receipt_rows import receipt_rows_of
@@ -35,13 +35,13 @@ class FencedError(Exception):
     """This worker may not take the partition: it has a later owner, or the database is wrong."""
 
 
-class Holdings:
+class HeldPartitions:
     """The partitions that this worker holds in the database."""
 
     def __init__(
         self, common: Common, memory: Memory, cluster_id: Callable[[], str], database: DatabaseCheck
     ) -> None:
-        self.held: dict[int, Holding] = {}
+        self.held: dict[int, HeldPartition] = {}
         self.timetable = Timetable()
         self.changed = asyncio.Event()  # wakes the scheduler to poll for reminders and tells
         # A fence that was refused because the database belongs to another cluster.
@@ -53,7 +53,6 @@ class Holdings:
         # The tokens of takes that failed. One may arrive late, which is no loss of commits.
         self._unanswered = deque[int](maxlen=_UNANSWERED_TAKES_MAX)
         self._fences = Batcher[Fence, list[Fence]](common, common.optional.stored_fences)
-        self._begins = Batcher[Fence, int](common, lambda _: common.optional.begin())
         self._database = database
         self._checks = Batcher[bool, str](common, lambda x: database.conflict(record=any(x)))
         self._retaking: dict[int, asyncio.Task[None]] = {}
@@ -61,7 +60,7 @@ class Holdings:
         rows = receipt_rows_of(common.database)
         self._rows = None if rows is None else SavedRows(common, rows, memory.trim)
 
-    def of(self, partition: int) -> Holding:
+    def of(self, partition: int) -> HeldPartition:
         """Return this worker's record of a partition; raise GiveBack while it does not hold it."""
         holding = self.held.get(partition)
         if holding is None:
@@ -107,7 +106,7 @@ class Holdings:
             holding.receipts.clear()
             self._memory.drop(holding)
 
-    def reload(self, holding: Holding, why: str) -> None:
+    def reload(self, holding: HeldPartition, why: str) -> None:
         """Drop a partition from memory, and try to take it again in the background."""
         if not holding.dropped:
             partition = holding.fence.partition
@@ -179,9 +178,7 @@ class Holdings:
         # database.
         if self._database.unconfirmed:
             await self._check_database(record=True)
-        # Only now, so that an earlier owner has a lower number or can no longer commit.
-        serial = await self._begins.ask(fence) or fence.epoch
-        now_ms = common.now_ms()
+        serial, now_ms = taken.serial or fence.epoch, common.now_ms()
         rows = self._rows
         receipts = Receipts(common, fence) if rows is None else IndexedReceipts(common, fence, rows)
         try:
@@ -189,7 +186,9 @@ class Holdings:
         except BaseException:
             receipts.clear()
             raise
-        self.held[fence.partition] = Holding(fence, taken.buckets, receipts, now_ms, serial=serial)
+        self.held[fence.partition] = HeldPartition(
+            fence, taken.buckets, receipts, now_ms, serial=serial
+        )
         self.timetable.add(self.held[fence.partition])
         self.changed.set()
 
