@@ -21,9 +21,9 @@ from parti_common.logs import event
 from parti_host import limits
 from parti_host.lines import Job, Line, Request
 from parti_host.manifest import Manifest, common_headers, fetch_manifest
-from parti_http1.connection import Connection
-from parti_http1.dialling import Endpoint
-from parti_http1.pool import IdlePool
+from parti_http1_client.connection import Connection
+from parti_http1_client.dialling import Endpoint
+from parti_http1_client.pool import IdlePool
 
 _log = logging.getLogger(__name__)
 _CHANGED = "the application has a new manifest"

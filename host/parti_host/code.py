@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import functools
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -14,7 +15,6 @@ from msgspec import Raw
 from parti.entities._hosting import (
     BusyError,
     Call,
-    Cell,
     Code,
     Effect,
     EncodedError,
@@ -22,6 +22,7 @@ from parti.entities._hosting import (
     EntityWorker,
     GiveBack,
     InterruptedCallError,
+    LoadedEntity,
     Logs,
     PartiError,
     RefusedError,
@@ -38,9 +39,11 @@ from parti.entities._hosting import (
     to_json,
     within_limit,
 )
+from parti_common.formats import trace_context
 from parti_common.formats.entity_calls import CONVERT
 from parti_host import limits
 from parti_host.application import AbandonedError, Application
+from parti_host.fan_out import FanOut
 from parti_host.kinds import OK, RemoteKind, RemoteMethod, state_fields
 from parti_host.lines import Job, Line
 from parti_host.logs import LogReads, change_logs
@@ -77,28 +80,30 @@ class RemoteCode:
         self._losses = losses
         self._now_ms = now_ms
         self._timeout_s = timeout_s
+        self._fan_out = FanOut()
 
     async def turn(self, effect: Effect, target: Target, turn: Turn, *, msgpack: bool) -> bytes:  # noqa: ARG002
         """Run a turn and return its answer. If it raises, neither effect nor state has changed."""
-        cell, now_ms = effect.cell, self._now_ms()
+        loaded, now_ms = effect.loaded, self._now_ms()
         name, is_due = turn.name, not turn.name and bool(turn.origin)  # a reminder or tell
         if is_due:
-            name = receipt_id(cell.id[1].encode(), Call(turn.title, id=turn.id))
+            name = receipt_id(loaded.id[1].encode(), Call(turn.title, id=turn.id))
         more = b'%b,"can_erase":true,"turn_id":"%b"' % (
             _due_fields(turn) if is_due else b"",
             turn.id.encode(),
         )
-        job = _job(cell, cell.state, target, turn, now_ms, more, self._timeout_s)
+        job = _job(loaded, loaded.state, target, turn, now_ms, more, self._timeout_s)
         job.is_due = is_due
         if target.method.streams:
             job.on_chunk = functools.partial(_pass_chunk, job, turn)
             job.resumable = target.method.resumable
+        self._losses.follow(job, loaded, turn.title, name, ())
         try:
-            line = await self._run(job, cell, turn.title, name, turn.logs)
+            line = await self._run(job, loaded, turn.title, turn.logs)
         finally:
             job.on_chunk = None  # it references the job, and the cycle would keep the state
         if line.erased and line.error is None:
-            await turn.prepare_erasure(cell)
+            await turn.prepare_erasure(loaded)
         try:
             reply = within_limit(_reply(line), "answer", effect.answer_bytes_max)
             turn.erases = bool(line.erased)
@@ -110,7 +115,7 @@ class RemoteCode:
                 read_tell(turn, tell, self.kinds, now_ms)
             deleted = line.deleted or line.erased
             state = bytes(line.state) or (b"null" if deleted else b"")
-            state = state if deleted or state != b"null" else _unset_state(line, cell, turn.logs)
+            state = state if deleted or state != b"null" else _unset_state(line, loaded, turn.logs)
             if turn.logs is not None or line.append or line.drop_before:
                 change_logs(turn.logs, line, deleted=bool(deleted))
             if state:
@@ -129,7 +134,7 @@ class RemoteCode:
 
     async def shared(
         self,
-        cell: Cell,
+        loaded: LoadedEntity,
         state: bytes,
         target: Target,
         call: SharedCall,
@@ -137,11 +142,11 @@ class RemoteCode:
         msgpack: bool,  # noqa: ARG002
     ) -> bytes:
         """Run a shared method and return its answer."""
-        return await self._shared(cell, state, target, call)
+        return await self._shared(loaded, state, target, call)
 
-    async def watch(
+    def watch(
         self,
-        cell: Cell,
+        loaded: LoadedEntity,
         states: AsyncIterator[bytes],
         target: Target,
         call: SharedCall,
@@ -149,21 +154,56 @@ class RemoteCode:
         msgpack: bool,  # noqa: ARG002
     ) -> AsyncGenerator[bytes, None]:
         """Run the method as a shared one on each state, and yield each answer."""
+        # A nested subscription is never shared, because its depth counts.
+        is_shared = target.method.fan_out and not call.call.depth
+        return (self._watch_together if is_shared else self._watch)(loaded, states, target, call)
+
+    async def _watch(
+        self, loaded: LoadedEntity, states: AsyncIterator[bytes], target: Target, call: SharedCall
+    ) -> AsyncGenerator[bytes, None]:
         call.timeout_s = min(call.timeout_s, self._timeout_s)  # applies to each run
         ran_before = False
         async for state in states:
-            reply = await self._shared(cell, state, target, call, ran_before=ran_before)
+            reply = await self._shared(loaded, state, target, call, ran_before=ran_before)
             ran_before = True
             yield reply
             if not reply.startswith(OK):
                 return
 
+    async def _watch_together(
+        self, loaded: LoadedEntity, states: AsyncIterator[bytes], target: Target, call: SharedCall
+    ) -> AsyncGenerator[bytes, None]:
+        """Share each run but the first with equal subscriptions.
+
+        The first is the subscription's own, because the method may read the time or other entities,
+        and because only that run continues its count of the application's deaths.
+        """
+        headers = {x: y for x, y in call.headers.items() if x.lower() not in trace_context.NAMES}
+        call = dataclasses.replace(call, given_headers=headers, timeout_s=self._timeout_s)
+        common, name = dataclasses.replace(call, subscription=None), _receipt_name(call)
+        key = (loaded, target.method, target.arguments, frozenset(headers.items()))
+        ran_before = False
+        with self._fan_out.joined(key) as group:
+            async for state in states:
+                if ran_before:
+                    run = functools.partial(
+                        self._shared, loaded, state, target, common, ran_before=True
+                    )
+                    reply = await group.answer((state, call.logs and call.logs.saved), name, run)
+                else:
+                    reply = await self._shared(loaded, state, target, call)
+                ran_before = True
+                yield reply
+                if not reply.startswith(OK):
+                    return
+
     async def _shared(
         self,
-        cell: Cell,
+        loaded: LoadedEntity,
         state: bytes,
         target: Target,
         call: SharedCall,
+        sharers: Sequence[bytes] = (),
         *,
         ran_before: bool = False,
     ) -> bytes:
@@ -172,12 +212,11 @@ class RemoteCode:
         base = id_for_calls(call, shared_calls_only=self._shared_calls_only())
         more = b',"id":"%b","depth":%d' % (base, depth)
         # The runtime interrupts the call at its deadline, so the job's own timeout must be later.
-        job = _job(cell, state, target, call, self._now_ms(), more, call.timeout_s + 0.05)
+        job = _job(loaded, state, target, call, self._now_ms(), more, call.timeout_s + 0.05)
         job.rank = 1 + entity_limits.DEPTH_MAX - depth
         job.ran_before = ran_before
-        named = call.subscription or call.call
-        name = b"" if named.id == "" else receipt_id(call.key.encode(), named)
-        line = await self._run(job, cell, title, name, call.logs)
+        self._losses.follow(job, loaded, title, _receipt_name(call), sharers)
+        line = await self._run(job, loaded, title, call.logs)
         if line.changes:
             text = "it is shared, and only a turn can change the state or a log, remind or tell"
             raise ApplicationError(title, text)
@@ -188,13 +227,12 @@ class RemoteCode:
         except ValueError as error:
             raise ApplicationError(title, error) from None
 
-    async def _run(self, job: Job, cell: Cell, title: str, name: bytes, logs: Logs | None) -> Line:
+    async def _run(self, job: Job, loaded: LoadedEntity, title: str, logs: Logs | None) -> Line:
         """Return a line with `ok` or `error`; raise what the runtime expects for any other outcome.
 
         After a loss, the outcome is never "not executed", because the method may have begun. A
         reminder or tell then counts as failed and backs off.
         """
-        self._losses.follow(job, cell, title, name)
         grant = None
         if logs is not None and logs.names:
             grant = self._reads.grant(logs)
@@ -202,12 +240,12 @@ class RemoteCode:
         try:
             line = await self._application.run(job)
         except AbandonedError as error:
-            line = await _started_over(job, cell, str(error))
+            line = await _started_over(job, loaded, str(error))
         finally:
             if grant is not None:
                 self._reads.revoke(grant)
         if grant is not None and grant.unavailable and line.failed is not None:
-            line = await _started_over(job, cell, grant.unavailable)
+            line = await _started_over(job, loaded, grant.unavailable)
         others = (line.error, line.failed, line.refused, line.busy)
         if others.count(None) + (not line.ok) != len(others):
             text = "its answer must have exactly one of ok, error, failed, refused and busy"
@@ -284,16 +322,16 @@ def without_traceback(record: logging.LogRecord) -> bool:
     return True
 
 
-async def _started_over(job: Job, cell: Cell, why: str) -> Line:
+async def _started_over(job: Job, loaded: LoadedEntity, why: str) -> Line:
     """Raise GiveBack for a job that should start over; return a line instead if it was lost."""
     if not job.was_lost:
         raise GiveBack(why, after=entity_limits.GIVE_BACK_S) from None
-    await until_losses_saved(cell)
+    await until_losses_saved(loaded)
     return Line(busy=why)
 
 
 def _job(
-    cell: Cell,
+    loaded: LoadedEntity,
     state: bytes,
     target: Target,
     call: Turn | SharedCall,
@@ -307,9 +345,15 @@ def _job(
         more += b',"headers":%b' % to_json(headers)
     if call.call_id:
         more += b',"call_id":%b' % to_json(call.call_id)
-    values = (target.method.fields, to_json(cell.id[1]), target.arguments, state, now_ms, more)
+    values = (target.method.fields, to_json(loaded.id[1]), target.arguments, state, now_ms, more)
     fields = b'%b,"key":%b,"args":%b,%b,"now_ms":%d%b' % values
     return Job(fields, timeout_s, asyncio.get_running_loop().create_future())
+
+
+def _receipt_name(call: SharedCall) -> bytes:
+    """Return the name under which the losses of a shared call are saved, or b"" if it has no id."""
+    named = call.subscription or call.call
+    return b"" if named.id == "" else receipt_id(call.key.encode(), named)
 
 
 def _due_fields(turn: Turn) -> bytes:
@@ -337,9 +381,9 @@ def _reply(line: Line) -> bytes:
     return within_limit(b'{"ok":%b}' % line.ok, "answer")
 
 
-def _unset_state(line: Line, cell: Cell, logs: Logs | None) -> bytes:
+def _unset_state(line: Line, loaded: LoadedEntity, logs: Logs | None) -> bytes:
     """Return no state for a `state` of null; raise ValueError if it may be meant as a deletion."""
-    if line.deleted is None and (not cell.is_new or (logs is not None and logs.saved)):
+    if line.deleted is None and (not loaded.is_new or (logs is not None and logs.saved)):
         raise ValueError(
             "the response has a `state` of null: to keep the state, leave it out or add "
             '`"deleted": false`, and to delete the entity, add `"deleted": true`'
@@ -353,8 +397,8 @@ def _record_state(effect: Effect, kind: RemoteKind, data: bytes) -> None:
         raise ValueError(f"the state of {kind.name} must be a JSON object, not {data[:40]!r}")
     if kind.logs and not deleted and (both := _field_names(data).keys() & set(kind.logs)):
         raise ValueError(f"the state has the field {min(both)!r}, which is the name of a log")
-    cell, state = effect.cell, state_fields(kind.version, state_within_limit(data))
-    if state != cell.state:
-        effect.states[cell.id] = None if deleted else Saved(kind.version, data)
+    loaded, state = effect.loaded, state_fields(kind.version, state_within_limit(data))
+    if state != loaded.state:
+        effect.states[loaded.id] = None if deleted else Saved(kind.version, data)
         effect.size_bytes += len(data)
-        cell.state, cell.is_new = state, deleted
+        loaded.state, loaded.is_new = state, deleted

@@ -12,7 +12,7 @@ from parti_host import limits
 from parti_host.application import Application, HostCounts
 from parti_host.code import HostWorker
 from parti_host.manifest import Manifest, fetch_manifest
-from parti_http1.dialling import Endpoint
+from parti_http1_client.dialling import Endpoint
 
 _log = logging.getLogger(__name__)
 _EXPOSED = (

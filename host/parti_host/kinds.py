@@ -1,7 +1,8 @@
 """The kinds and methods of a manifest, in the form that the entity runtime needs.
 
-A `Cell.state` of these kinds is the two fields `"version":1,"state":{...}` of a request line. So
-the host need not parse a state, and the application learns under which version it was saved.
+A `LoadedEntity.state` of these kinds is the two fields `"version":1,"state":{...}` of a request
+line. So the host need not parse a state, and the application learns under which version it was
+saved.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ def one_line(json: bytes) -> bytes:
 
 
 def state_fields(version: int, state: bytes) -> bytes:
-    """Return the `Cell.state` for a JSON state."""
+    """Return the `LoadedEntity.state` for a JSON state."""
     return b'"version":%d,"state":%b' % (version, one_line(state))
 
 
@@ -44,6 +45,7 @@ class RemoteMethod:
         self.shared = mode in ("shared", "watch")
         self.streams = mode in ("stream", "watch")
         self.resumable = False
+        self.fan_out = False
         self.after_cancel: RemoteMethod | None = None  # its `on_cancel`
         self.fields = b'"kind":%b,"method":%b' % (to_json(kind), to_json(name))
 
@@ -87,6 +89,8 @@ class RemoteKind:
         for method, options in entry.resumable.items():
             self.methods[method].resumable = True
             self.methods[method].after_cancel = self.methods.get(options.on_cancel or "")
+        for method in entry.fan_out:
+            self.methods[method].fan_out = True
         self.logs = entry.logs
         self._fields = entry.fields
         self._initial = state_fields(entry.version, b"null")
@@ -94,6 +98,10 @@ class RemoteKind:
     def field_names(self) -> dict[str, list[str]]:
         """Return the fields that the manifest lists. A log counts, because it may have been one."""
         return {x: names if x else [*names, *self.logs] for x, names in self._fields.items()}
+
+    def missing_functions(self, _after: int, /) -> list[str]:
+        """Return no errors, because a manifest does not describe conversions."""
+        return []
 
     def initial(self) -> bytes:
         """Return the state of an entity that has not been saved."""

@@ -16,7 +16,7 @@ import msgspec
 from msgspec import Raw
 
 from parti_host import limits
-from parti_http1.connection import Connection, Response
+from parti_http1_client.connection import Connection, Response
 
 
 class Reminder(msgspec.Struct, frozen=True):

@@ -9,8 +9,8 @@ from msgspec import Meta
 
 from parti.entities._hosting import checked_name, entity_limits
 from parti_host import limits
-from parti_http1.connection import fetch
-from parti_http1.dialling import Endpoint
+from parti_http1_client.connection import fetch
+from parti_http1_client.dialling import Endpoint
 
 Mode = Literal["turn", "shared", "stream", "watch"]
 
@@ -28,6 +28,7 @@ class KindEntry(msgspec.Struct, frozen=True):
     version: Annotated[int, Meta(ge=1, le=entity_limits.VERSION_MAX)] = 1
     logs: tuple[str, ...] = ()
     resumable: dict[str, Resumable] = {}
+    fan_out: tuple[str, ...] = ()  # the subscriptions whose equal calls share their runs
     fields: dict[str, list[str]] = {}  # the names in its state, by the path of their object
 
 
@@ -89,6 +90,9 @@ def read_manifest(body: bytes) -> Manifest:
             raise ValueError(f"{kind} has logs or resumable methods: say protocol 2, not 1")
         _check_logs(kind, entry)
         _check_resumable(kind, entry)
+        for name in entry.fan_out:
+            if entry.methods.get(name) != "watch":
+                raise ValueError(f"{kind}.{name} is under fan_out, so it must be listed as a watch")
     return manifest
 
 

@@ -13,7 +13,7 @@ import msgspec
 from parti.entities._hosting import Store, entity_limits, store_at, store_from_file
 from parti_common.logs import LogFormat
 from parti_host import limits
-from parti_http1.dialling import Endpoint
+from parti_http1_client.dialling import Endpoint
 from parti_server.settings.definitions import setting, settings_of
 from parti_server.settings.kinds import BadValueError, BindAddress, Choice, Number, without_quotes
 from parti_server.settings.worker_url import worker_endpoint

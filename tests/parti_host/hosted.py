@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import parti
 from parti.entities.testing import Sandbox
 from parti_host.host import Host
-from parti_http1.dialling import Endpoint
+from parti_http1_client.dialling import Endpoint
 from parti_proto import app_pb2
 from parti_server.http.server import HttpServer
 from parti_shard.errors import Executed, Failure, Reason

@@ -186,8 +186,8 @@ async def test_a_conversion_waits_for_a_turn_and_does_not_bring_a_deleted_entity
     turn = asyncio.ensure_future(box.entity(Log, "a").add_slowly("g"))
     await GATES["g"].reached.wait()
     converting = asyncio.ensure_future(convert(box, "Log"))
-    cell = box.worker._calls.holdings.of(box.sidecar.partition_of("a")).cells["Log", "a"]
-    await until(lambda: cell.users == 2)
+    loaded = box.worker._calls.partitions.of(box.sidecar.partition_of("a")).entities["Log", "a"]
+    await until(lambda: loaded.users == 2)
     GATES["g"].open.set()
     assert (await turn, await converting) == (2, [0, 1, 0])
     reply = await box.client.send(key="gone", payload=b'{"call": "Log.|convert"}')

@@ -15,7 +15,7 @@ from parti_host.code import without_traceback
 from parti_host.lines import Job
 from parti_host.manifest import read_manifest
 from parti_host.settings import read_settings
-from parti_http1.dialling import Endpoint
+from parti_http1_client.dialling import Endpoint
 from tests.parti.entities.kinds import GATES, Log, lines_of
 from tests.parti_host.application import call, plain
 from tests.parti_host.hosted import Hosted

@@ -1,4 +1,4 @@
-"""The examples of entities/languages.md and entity-host.md do what these pages say."""
+"""The examples of entities/languages.md and host-protocol.md do what these pages say."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.parti_operator.defaults import cluster_spec
 from tests.programs import program
 from tests.support.sdks import typescript_sdk
 
-GUIDE, REFERENCE = DOCS / "build/entities/languages.md", DOCS / "reference/entity-host.md"
+GUIDE, REFERENCE = DOCS / "build/entities/languages.md", DOCS / "sdk-authors/host-protocol.md"
 
 
 @pytest.mark.process

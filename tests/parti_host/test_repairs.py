@@ -147,8 +147,8 @@ async def test_a_repair_waits_for_the_running_turn_and_sees_its_change(box, kind
     turn = asyncio.ensure_future(box.entity(Log, "a").add_slowly("g"))
     await GATES["g"].reached.wait()
     repair = asyncio.ensure_future(set_field(box, "Log", "lines", "[]"))
-    cell = box.worker._calls.holdings.of(box.sidecar.partition_of("a")).cells["Log", "a"]
-    await until(lambda: cell.users == 2)
+    loaded = box.worker._calls.partitions.of(box.sidecar.partition_of("a")).entities["Log", "a"]
+    await until(lambda: loaded.users == 2)
     GATES["g"].open.set()
     assert await turn == 2
     assert "no longer at revision" in (await repair).stderr

@@ -7,7 +7,7 @@ import pytest
 from parti_host import limits
 from parti_host.manifest import fetch_manifest
 from parti_host.settings import read_settings
-from parti_http1.dialling import Endpoint
+from parti_http1_client.dialling import Endpoint
 from tests.parti.entities.kinds import Log
 from tests.parti_host.hosted import Hosted
 from tests.support.waiting import until
