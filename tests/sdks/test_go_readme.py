@@ -99,7 +99,7 @@ def test_the_tour_of_the_client_runs(plain, project, variables):
 def test_the_built_module_can_be_served_by_a_module_proxy(tmp_path):
     require_external("go")
     output([sys.executable, "-m", "tools.dist", "--only", "go", f"--out={tmp_path}/dist"], ROOT)
-    (tmp_path / "go.mod").write_text("module app\ngo 1.24\n")
+    (tmp_path / "go.mod").write_text("module app\ngo 1.27.0\n")
     commands = f"go get {GO_MODULE}@v{SEMVER}; go build {GO_MODULE}/parti"
     output(
         ["sh", "-ec", commands], tmp_path, **go_variables(tmp_path / "dist/go", tmp_path / ".go")

@@ -56,7 +56,7 @@ def test_the_generated_code_is_current(tmp_path):
 
 def test_the_built_modules_need_each_other_in_their_own_version(tmp_path):
     output([sys.executable, "-m", "tools.dist", "--only", "go", f"--out={tmp_path}/dist"], ROOT)
-    (tmp_path / "go.mod").write_text("module app\ngo 1.26.0\n")
+    (tmp_path / "go.mod").write_text("module app\ngo 1.27.0\n")
     for module in (GO_WORKER, GO_NATS):
         output(["go", "mod", "download"], module)
     downloaded = output(["go", "env", "GOMODCACHE"], ROOT).strip() + "/cache/download"
@@ -65,6 +65,6 @@ def test_the_built_modules_need_each_other_in_their_own_version(tmp_path):
     output(["go", "get", f"{GO_WORKER_MODULE}/worker@v{SEMVER}"], tmp_path, **variables)
     assert f"{GO_MODULE} v{SEMVER}" in (tmp_path / "go.mod").read_text()
     assert "nats" not in (tmp_path / "go.sum").read_text()
-    (tmp_path / "go.mod").write_text("module app\ngo 1.26.0\n")
+    (tmp_path / "go.mod").write_text("module app\ngo 1.27.0\n")
     output(["go", "get", f"{GO_NATS_MODULE}/consumer@v{SEMVER}"], tmp_path, **variables)
     assert f"{GO_WORKER_MODULE} v{SEMVER}" in (tmp_path / "go.mod").read_text()

@@ -41,6 +41,7 @@ export const Shelf = entity("Shelf", {
   args: { add: [z.string(), z.number().default(1)] },
 });
 """
+NODE10 = ("--moduleResolution", "node10", "--ignoreDeprecations", "6.0")  # TypeScript 5's default
 PRINT = "added.then((n) => console.log(n.toFixed(1)));\n"
 
 
@@ -66,17 +67,19 @@ def project(packed, tmp_path):
     ("name", "options"),
     [
         ("main.ts", ()),
+        ("main.cts", ("--module", "commonjs", *NODE10)),
         ("main.cts", ("--strict", "--module", "node16")),
         ("main.mts", ("--strict", "--module", "nodenext")),
     ],
-    ids=["plain tsc", "CommonJS", "ESM"],
+    ids=["plain tsc", "without exports", "CommonJS", "ESM"],
 )
 def test_a_program_compiles_and_runs(project, name, options):
     (project / "node_modules/@types").mkdir()
     (project / "node_modules/@types/node").symlink_to(program("typescript-tools") / "@types/node")
+    (project / "package.json").write_text('{"type": "module"}')
     (project / name).write_text(IMPORT + COUNTER + PRINT)
     output([node_tool("tsc"), *options, name], project)
-    # Older versions of Node cannot `require` an ES module.
+    # Jest cannot `require` an ES module, so CommonJS must get its own build.
     command = ["node", "--no-experimental-require-module", name.replace("ts", "js")]
     assert output(command, project) == "1.0\n"
 

@@ -4,9 +4,9 @@ package parti
 
 import (
 	"cmp"
+	"container/heap"
 	"crypto/rand"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 )
@@ -29,7 +29,10 @@ type due struct {
 	name     dueName
 	nonce    string // random; together with at, it identifies a turn across its attempts
 	headers  map[string]string
-	before   *due // the last tell from the same sender to the same receiver
+	before   *due      // the last tell from the same sender to the same receiver
+	after    *due      // the next one
+	queue    *dueQueue // the one that has it, or nil
+	index    int       // in queue
 }
 
 func (row *due) next() time.Time {
@@ -51,6 +54,61 @@ type agenda struct {
 	rows  map[dueName]*due
 	last  map[[2]entityID]*due // the newest tell by sender and receiver
 	added int
+	of    map[entityID]map[*due]bool // the rows that each entity runs
+	// The rows that may run: those at whose time the clock stops, and the periodic ones.
+	stops, ticks dueQueue
+}
+
+// dueQueue is a heap of rows by their next time.
+type dueQueue []*due
+
+func (q dueQueue) Len() int           { return len(q) }
+func (q dueQueue) Less(i, j int) bool { return q[i].next().Before(q[j].next()) }
+
+func (q dueQueue) Swap(i, j int) {
+	q[i], q[j] = q[j], q[i]
+	q[i].index, q[j].index = i, j
+}
+
+func (q *dueQueue) Push(item any) {
+	row := item.(*due)
+	row.queue, row.index, *q = q, len(*q), append(*q, row)
+}
+
+func (q *dueQueue) Pop() any {
+	row := (*q)[len(*q)-1]
+	row.queue, *q = nil, (*q)[:len(*q)-1]
+	return row
+}
+
+// appendDue appends the rows that are due in the part of the heap below an index.
+func (q dueQueue) appendDue(rows []*due, index int, now time.Time) []*due {
+	if index >= len(q) || q[index].next().After(now) {
+		return rows
+	}
+	return q.appendDue(q.appendDue(append(rows, q[index]), 2*index+1, now), 2*index+2, now)
+}
+
+// schedule moves a row that has changed to its place in the queues, or out of them.
+func (a *agenda) schedule(row *due) {
+	if row.queue != nil {
+		heap.Remove(row.queue, row.index)
+	}
+	switch {
+	case !a.mayRun(row):
+	case row.cron == nil && row.every == 0 || row.failures > 0:
+		heap.Push(&a.stops, row)
+	default:
+		heap.Push(&a.ticks, row)
+	}
+}
+
+func (a *agenda) remove(row *due) {
+	delete(a.rows, row.name)
+	delete(a.of[entityID{row.Kind, row.Key}], row)
+	if a.schedule(row); row.after != nil {
+		a.schedule(row.after)
+	}
 }
 
 // has reports whether a row has been neither finished, replaced nor cancelled.
@@ -86,43 +144,50 @@ func (a *agenda) apply(of entityID, done answer, trace map[string]string, now ti
 		rows = append(rows, &due{tell: t, at: now, headers: trace, name: dueName{tell: a.added + index + 1}})
 	}
 	if done.Erased {
-		maps.DeleteFunc(a.rows, func(_ dueName, row *due) bool { return of.receives(row.tell) })
+		for row := range a.of[of] {
+			a.remove(row)
+		}
 	}
 	for _, row := range rows {
 		a.added++
-		row.order, row.nonce, a.rows[row.name] = a.added, rand.Text(), row
+		if old := a.rows[row.name]; old != nil {
+			a.remove(old)
+		}
 		if row.Method == "" {
-			delete(a.rows, row.name)
-		} else if row.name.tell > 0 {
-			lane := [2]entityID{of, {row.Kind, row.Key}}
-			row.before = a.last[lane]
+			continue
+		}
+		receiver := entityID{row.Kind, row.Key}
+		row.order, row.nonce, a.rows[row.name] = a.added, rand.Text(), row
+		a.of = with(a.of, receiver, with(a.of[receiver], row, true))
+		if lane := [2]entityID{of, receiver}; row.name.tell > 0 {
+			if row.before = a.last[lane]; row.before != nil {
+				row.before.after = row
+			}
 			a.last = with(a.last, lane, row)
 		}
+		a.schedule(row)
 	}
 	return nil
 }
 
 // dueAt returns the rows that are due, oldest first, except the tells behind one that is not.
 func (a *agenda) dueAt(now time.Time) (rows []*due) {
-	for _, row := range a.rows {
-		if !row.next().After(now) {
-			rows = append(rows, row)
+	rows = a.ticks.appendDue(a.stops.appendDue(nil, 0, now), 0, now)
+	for index := 0; index < len(rows); index++ {
+		row := rows[index]
+		if a.has(row.after) && !row.after.next().After(now) && !row.after.at.Before(row.at) {
+			rows = append(rows, row.after)
 		}
 	}
 	slices.SortFunc(rows, func(x, y *due) int { return cmp.Or(x.at.Compare(y.at), x.order-y.order) })
-	ready := map[*due]bool{}
-	return slices.DeleteFunc(rows, func(row *due) bool {
-		ready[row] = a.mayRun(row) || ready[row.before]
-		return !ready[row]
-	})
+	return rows
 }
 
 // nextStop returns when the next one-time reminder, tell or retry is due, from now until end.
 func (a *agenda) nextStop(now, end time.Time) time.Time {
-	for _, row := range a.rows {
-		at := slices.MaxFunc([]time.Time{now, row.next()}, time.Time.Compare)
-		if (row.cron == nil && row.every == 0 || row.failures > 0) && a.mayRun(row) && at.Before(end) {
-			end = at
+	if len(a.stops) > 0 {
+		if at := slices.MaxFunc([]time.Time{now, a.stops[0].next()}, time.Time.Compare); at.Before(end) {
+			return at
 		}
 	}
 	return end
@@ -137,10 +202,11 @@ func (a *agenda) finish(row *due, now time.Time, done answer) {
 		row.retryAt = now.Add(cmp.Or(chosen, time.Second<<min(row.failures, retryDoublings)))
 		row.failures++
 	case next.IsZero():
-		delete(a.rows, row.name)
+		a.remove(row)
 	default:
 		row.at, row.failures = next, 0
 	}
+	a.schedule(row)
 }
 
 // tick returns how many runs were missed until now, and the time of the next one if there is one.

@@ -10,6 +10,7 @@ import (
 	"math"
 	"reflect"
 	"strings"
+	"time"
 	"unicode/utf8"
 )
 
@@ -18,6 +19,8 @@ const (
 	valueBytesMax = 1 << 20
 	keyBytesMax   = 1024
 	nameBytesMax  = 512
+	// A value is examined up to this size, so that a refusal takes little time at any size.
+	examinedBytesMax = 2 * valueBytesMax
 )
 
 // lossError names a part of a value that JSON would change.
@@ -53,24 +56,31 @@ const (
 
 // encode returns the JSON of *pointer, or an error that names a part which would come back changed.
 func encode(pointer any, name string, use purpose) (json.RawMessage, error) {
+	data, _, err := encodeAndRead(pointer, name, use)
+	return data, err
+}
+
+// encodeAndRead is encode that also returns a pointer to the decoded JSON, or nil if it did not have to
+// read the value back.
+func encodeAndRead(pointer any, name string, use purpose) (data json.RawMessage, read any, err error) {
 	v := reflect.ValueOf(pointer).Elem()
 	if loss := checkValue(v, use, 0); loss != nil {
-		return nil, loss.in(name)
+		return nil, nil, loss.in(name)
 	}
-	data, err := marshal(pointer)
-	if err != nil {
-		return nil, readBack(v, use).in(name).or(fmt.Errorf("%s: %w", name, err))
+	if data, err = marshal(pointer); err != nil {
+		return nil, nil, readBack(v, use).in(name).or(fmt.Errorf("%s: %w", name, err))
 	}
 	if len(data) > valueBytesMax {
-		return nil, fmt.Errorf("%s has %d bytes, the limit is %d%s", name, len(data), valueBytesMax, largestField(data))
+		return nil, nil, fmt.Errorf("%s has %d bytes, the limit is %d%s", name, len(data), valueBytesMax, largestField(data))
 	}
 	if !utf8.Valid(data) { // from a MarshalJSON method or a json.RawMessage
-		return nil, lossy("not UTF-8", "use []byte").in(name)
+		return nil, nil, lossy("not UTF-8", "use []byte").in(name)
 	}
-	if data = withExponents(v, data); isPlain(v.Type()) {
-		return data, nil
+	if data = withExponents(v, data); isPlain(v.Type()) || surelyKept(v, use) {
+		return data, nil, nil
 	}
-	return data, compareDecoded(v, data, use).in(name).or(nil)
+	decoded := reflect.New(v.Type())
+	return data, decoded.Interface(), compareDecoded(v, data, decoded, use).in(name).or(nil)
 }
 
 // largestField returns the end of an error that names the largest field, or "" if data has none.
@@ -103,6 +113,12 @@ func marshal(value any) ([]byte, error) {
 
 // checkValue returns the first part of a value that is known to change without decoding it.
 func checkValue(v reflect.Value, use purpose, depth int) *lossError {
+	roomBytes := examinedBytesMax
+	return checkWithin(v, use, depth, &roomBytes)
+}
+
+// checkWithin is checkValue that ends when the JSON is certain to take more than *roomBytes.
+func checkWithin(v reflect.Value, use purpose, depth int, roomBytes *int) *lossError {
 	if depth > depthMax {
 		return lossy(fmt.Sprintf("circular or over %d levels deep", depthMax), "use ids")
 	}
@@ -113,6 +129,10 @@ func checkValue(v reflect.Value, use purpose, depth int) *lossError {
 	if shape.loss != nil {
 		return shape.loss
 	}
+	if *roomBytes -= leastBytes(v, shape); *roomBytes < 0 {
+		const text = "takes the value above %d bytes, the limit is %d"
+		return &lossError{problem: fmt.Sprintf(text, examinedBytesMax, valueBytesMax)}
+	}
 	switch v.Kind() {
 	case reflect.String:
 		if !utf8.ValidString(v.String()) {
@@ -122,12 +142,36 @@ func checkValue(v reflect.Value, use purpose, depth int) *lossError {
 		if math.IsNaN(v.Float()) || math.IsInf(v.Float(), 0) {
 			return lossy(fmt.Sprint(v.Float()), "use a nil pointer or a string")
 		}
+	case reflect.Map:
+		if key := v.Type().Key(); v.Len() > 0 && !mayBeKey(key) {
+			return &lossError{problem: "cannot be written as JSON: use strings or integers as keys, not " + key.String()}
+		}
 	case reflect.Interface:
 		if !v.IsNil() && !mayHold(v.Elem().Type(), use) {
 			return lossy("an interface with a value of the type "+v.Elem().Type().String(), "declare its type")
 		}
 	}
-	return eachPart(v, func(part reflect.Value) *lossError { return checkValue(part, use, depth+1) })
+	return eachPart(v, func(part reflect.Value) *lossError { return checkWithin(part, use, depth+1, roomBytes) })
+}
+
+// leastBytes returns a size that the JSON of a value has at least, in addition to that of its parts.
+func leastBytes(v reflect.Value, shape *shape) (size int) {
+	switch v.Kind() {
+	case reflect.String:
+		return v.Len()
+	case reflect.Slice, reflect.Array, reflect.Map:
+		if v.Len() > 0 && v.Type().Elem() == reflect.TypeFor[time.Time]() {
+			return v.Len() * len(time.DateTime)
+		}
+		return v.Len() // one separator for each element
+	case reflect.Struct:
+		for index := range shape.fields {
+			if f := &shape.fields[index]; !f.omittable {
+				size += len(f.key) + len(`"":,`)
+			}
+		}
+	}
+	return size
 }
 
 // eachPart returns the first error of check for the parts of a value that encoding/json writes.
@@ -138,7 +182,9 @@ func eachPart(v reflect.Value, check func(reflect.Value) *lossError) *lossError 
 			return check(v.Elem())
 		}
 	case reflect.Struct:
-		for _, field := range shapeOf(v.Type()).fields {
+		fields := shapeOf(v.Type()).fields
+		for index := range fields {
+			field := &fields[index]
 			// An error means that an embedded pointer is nil.
 			if part, err := v.FieldByIndexErr(field.Index); err == nil {
 				if loss := check(part); loss != nil {
@@ -153,7 +199,10 @@ func eachPart(v reflect.Value, check func(reflect.Value) *lossError) *lossError 
 			}
 		}
 	case reflect.Slice, reflect.Array:
-		for index := 0; index < v.Len() && !isBytes(v.Type()); index++ {
+		if isBytes(v.Type()) {
+			return nil
+		}
+		for index := range v.Len() {
 			if loss := check(v.Index(index)); loss != nil {
 				return loss.in(indexStep(index))
 			}

@@ -6,8 +6,10 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"iter"
 	"math"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -44,11 +46,9 @@ func TestEntitiesRunOneTurnAtATime(t *testing.T) {
 	ctx, via, key := fresh(t)
 	var calls sync.WaitGroup
 	for range 50 {
-		calls.Add(1)
-		go func() {
-			defer calls.Done()
+		calls.Go(func() {
 			_, _ = add.Call(ctx, via, key, 1)
-		}()
+		})
 	}
 	calls.Wait()
 	of(add.Call(ctx, via, key, 0)).is(t, 50)
@@ -203,4 +203,47 @@ func TestEntitiesStreamEachSavedTurnToSubscribers(t *testing.T) {
 		of(add.Call(ctx, via, key, 2)).ok(t)
 	}
 	equal(t, seen, []int{0, 2, 4})
+}
+
+func TestEntitiesShareARunOnlyAmongEqualSubscriptionsWithFanOut(t *testing.T) {
+	ctx, via, key := fresh(t)
+	type headers = map[string]string
+	var stops []func()
+	open := func(method *parti.Stream[string, view], topic string, given headers) func() outcome[view] {
+		next, stop := iter.Pull2(method.Call(ctx, via, key, topic, parti.WithHeaders(given)))
+		t.Cleanup(stop)
+		stops = append(stops, stop)
+		return func() outcome[view] {
+			value, err, _ := next()
+			return of(value, err)
+		}
+	}
+	x, traced := headers{"user": "x"}, headers{"User": "x", "traceparent": "00-" + strings.Repeat("1", 32) + "-2222222222222222-01"}
+	viewers := []func() outcome[view]{
+		open(together, "a", x), open(together, "a", traced), open(together, "b", x),
+		open(together, "a", headers{"user": "y"}), open(together, "a", nil), open(alone, "a", x), open(alone, "a", x),
+	}
+	runs := func() (firsts []int) {
+		var seen []string
+		for index, next := range viewers {
+			seen = append(seen, next().ok(t).Run)
+			firsts = append(firsts, slices.Index(seen, seen[index]))
+		}
+		return firsts
+	}
+	equal(t, runs(), []int{0, 1, 2, 3, 4, 5, 6})
+	failing := []func() outcome[view]{open(together, "fail", x), open(together, "fail", x)}
+	for _, next := range failing {
+		next().ok(t)
+	}
+	of(add.Call(ctx, via, key, 1)).ok(t)
+	for _, next := range failing {
+		next().fails(t, "HANDLER_FAILED")
+	}
+	equal(t, runs(), []int{0, 0, 2, 3, 4, 5, 6})
+	stops[0]()
+	of(add.Call(ctx, via, key, 1)).ok(t)
+	kept, late := viewers[1]().ok(t), open(together, "a", traced)().ok(t)
+	equal(t, []view{kept, late}, []view{{kept.Run, "a", 2, x}, {late.Run, "a", 2, x}})
+	equal(t, kept.Run == late.Run, false)
 }

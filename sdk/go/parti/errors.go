@@ -87,8 +87,7 @@ func (w withoutOutcome) Is(target error) bool {
 
 // ReasonOf returns the Reason of an [Error] in err's chain, or "".
 func ReasonOf(err error) string {
-	var failure *Error
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*Error](err); ok {
 		return failure.Reason
 	}
 	return ""

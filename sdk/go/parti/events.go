@@ -4,6 +4,7 @@ package parti
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -69,16 +70,21 @@ func (t *transport) open(ctx context.Context, r request) (*events, error) {
 
 func (e *events) close() { _ = e.body.Close() }
 
+// line returns the next line. If it has to wait for one, a long silence closes the body.
+func (e *events) line() (string, error) {
+	if arrived, _ := e.reader.Peek(e.reader.Buffered()); bytes.IndexByte(arrived, '\n') < 0 {
+		defer time.AfterFunc(silenceMax, e.close).Stop()
+	}
+	return e.reader.ReadString('\n')
+}
+
 // next returns the next event. An event named "error", and the end of the body, are errors.
 func (e *events) next() (got event, err error) {
-	silence := time.AfterFunc(silenceMax, e.close)
-	defer silence.Stop()
 	for {
-		text, err := e.reader.ReadString('\n')
+		text, err := e.line()
 		if err != nil {
 			return got, interrupted(e.ctx, err, ExecutedUnknown)
 		}
-		silence.Reset(silenceMax)
 		field, value, _ := strings.Cut(strings.TrimSuffix(text, "\n"), ":")
 		switch value = strings.TrimPrefix(value, " "); {
 		case field == "event":

@@ -135,14 +135,21 @@ func keyText(key reflect.Value) string {
 	if key.Kind() == reflect.String {
 		return key.String()
 	}
-	if own, ok := key.Interface().(encoding.TextMarshaler); ok {
+	switch own := key.Interface().(type) {
+	case encoding.TextAppender:
+		text, _ := own.AppendText(nil)
+		return string(text)
+	case encoding.TextMarshaler:
 		text, _ := own.MarshalText()
 		return string(text)
 	}
 	if key.CanInt() {
 		return fmt.Sprint(key.Int())
 	}
-	return fmt.Sprint(key.Uint())
+	if key.CanUint() {
+		return fmt.Sprint(key.Uint())
+	}
+	return fmt.Sprint(key) // such a key can be loaded, but checkValue refuses to save it
 }
 
 // holdsStructs reports whether t is a struct that JSON writes by its fields, or a container of them.

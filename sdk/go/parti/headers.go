@@ -40,14 +40,18 @@ func withTrace(own, outer map[string]string) map[string]string {
 		return own
 	}
 	for name, value := range outer {
-		switch name = lowerASCII(name); name {
-		case "traceparent", "tracestate", "baggage":
+		if name = lowerASCII(name); isTrace(name) {
 			if _, given := own[name]; !given {
 				own = with(own, name, value)
 			}
 		}
 	}
 	return own
+}
+
+// isTrace reports whether a name in lower case is that of a header of W3C Trace Context.
+func isTrace(name string) bool {
+	return name == "traceparent" || name == "tracestate" || name == "baggage"
 }
 
 // httpHeader returns the HTTP headers that carry the headers of a message or call.

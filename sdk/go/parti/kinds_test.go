@@ -4,6 +4,7 @@ package parti_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"iter"
@@ -156,9 +157,11 @@ var (
 		}
 		return nil
 	})
-	read   = parti.NewShared(gauge, "read", func(s shared, _ none) (State, error) { return s.State, nil })
-	counts = parti.NewWatch(gauge, "counts", func(s shared, _ none) (int, error) { return s.State.Count, nil })
-	change = parti.NewShared(gauge, "change", func(s shared, _ none) (none, error) {
+	read     = parti.NewShared(gauge, "read", func(s shared, _ none) (State, error) { return s.State, nil })
+	counts   = parti.NewWatch(gauge, "counts", func(s shared, _ none) (int, error) { return s.State.Count, nil })
+	alone    = parti.NewWatch(gauge, "alone", viewOf)
+	together = parti.NewFanOut(gauge, "together", viewOf)
+	change   = parti.NewShared(gauge, "change", func(s shared, _ none) (none, error) {
 		s.State.Count++
 		return none{}, nil
 	})
@@ -179,6 +182,20 @@ var (
 		return parti.Remote[none, none]("Gauge", "descend").Call(s.Context(), s, s.Key, none{})
 	})
 )
+
+// view is all that one run of a subscription has seen.
+type view struct {
+	Run, Topic string
+	Count      int
+	Headers    map[string]string
+}
+
+func viewOf(s shared, topic string) (view, error) {
+	if topic == "fail" && s.State.Count > 0 {
+		return view{}, errors.New("no")
+	}
+	return view{rand.Text(), topic, s.State.Count, s.Headers()}, nil
+}
 
 func pause(ctx context.Context, d time.Duration) error {
 	select {

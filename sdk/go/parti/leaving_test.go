@@ -40,9 +40,7 @@ func TestEntitiesGoOnWhenTheirCallerLeaves(t *testing.T) {
 		"a cancelled stream":           {stream, patience, context.Canceled, parti.ErrUnknownOutcome, 0},
 		"a late stream":                {stream, patience, context.DeadlineExceeded, parti.ErrUnknownOutcome, 0},
 	} {
-		rows.Add(1)
-		go func() { // t.Parallel would run only one row for each core
-			defer rows.Done()
+		rows.Go(func() { // t.Parallel would run only one row for each core
 			t.Run(name, func(t *testing.T) {
 				background, via, key := fresh(t)
 				of(add.Call(background, via, key, 0)).is(t, 0)
@@ -62,7 +60,7 @@ func TestEntitiesGoOnWhenTheirCallerLeaves(t *testing.T) {
 				}
 				of(add.Call(background, via, key, 0)).is(t, row.count)
 			})
-		}()
+		})
 	}
 	rows.Wait()
 }

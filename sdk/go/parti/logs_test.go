@@ -198,11 +198,9 @@ func TestEntitiesRunOnCancelOnceAfterTheRollback(t *testing.T) {
 			break
 		}
 		var other sync.WaitGroup
-		other.Add(1)
-		go func() {
-			defer other.Done()
+		other.Go(func() {
 			_, _ = say.Cancel(ctx, via, key, "id")
-		}()
+		})
 		of(say.Cancel(ctx, via, key, "id")).is(t, true)
 		of(page.Call(ctx, via, key, whole)).is(t, []string{"[a b] of a b hmm"})
 		other.Wait()

@@ -1,5 +1,3 @@
-//go:build go1.25
-
 package parti
 
 // The cases of tests/overload/cases.py, which describes them, in virtual time.

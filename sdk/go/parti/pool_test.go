@@ -1,5 +1,3 @@
-//go:build go1.25
-
 package parti
 
 // The client against a model of the sidecar, in virtual time.

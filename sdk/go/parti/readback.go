@@ -22,12 +22,12 @@ func readBack(v reflect.Value, use purpose) *lossError {
 	if err != nil {
 		return locate(v, use, &lossError{problem: "cannot be written as JSON: " + err.Error()})
 	}
-	return compareDecoded(v, data, use)
+	return compareDecoded(v, data, reflect.New(v.Type()), use)
 }
 
-// compareDecoded returns the first part of a value that its JSON does not restore.
-func compareDecoded(v reflect.Value, data []byte, use purpose) *lossError {
-	decoded := reflect.New(v.Type())
+// compareDecoded reads the JSON of a value into the pointer decoded, and returns the first part that
+// it does not restore.
+func compareDecoded(v reflect.Value, data []byte, decoded reflect.Value, use purpose) *lossError {
 	err := json.Unmarshal(data, decoded.Interface())
 	if err == nil {
 		return differ(v, decoded.Elem(), use)
@@ -96,36 +96,60 @@ func unless(equal bool, a reflect.Value) *lossError {
 
 // differByType compares the types that have several representations of one value.
 func (c *comparison) differByType(a, b reflect.Value) (loss *lossError, decided bool) {
-	t, moment := a.Type(), reflect.TypeFor[time.Time]()
+	t := a.Type()
+	shape := shapeOf(t)
 	switch {
-	case t.Kind() == reflect.Struct && t.ConvertibleTo(moment):
-		return c.differInTime(a.Convert(moment).Interface().(time.Time), b.Convert(moment).Interface().(time.Time)), true
+	case shape.isTime:
+		return c.differInTime(timeOf(a), timeOf(b)), true
 	case t == reflect.TypeFor[json.RawMessage]():
 		return unless(bytes.Equal(show(a.Interface()), show(b.Interface())), a), true
-	case t == reflect.TypeFor[json.Number]():
+	case t == numberType:
 		return unless(cmp.Or(a.String(), "0") == b.String(), a), true
-	case !shapeOf(t).custom:
+	case shape.equality == nil:
 		return nil, false
 	}
-	a, b = addressable(a), addressable(b)
-	for _, other := range []reflect.Value{b, b.Addr()} {
+	if b = addressable(b); shape.equality.takesPointer {
+		b = b.Addr()
+	}
+	result := shape.equality.method.Call([]reflect.Value{addressable(a).Addr(), b})[0]
+	return unless(result.Interface() == shape.equality.want, a), true
+}
+
+// equality is the method Equal or Cmp of a pointer, and its result for equal values.
+type equality struct {
+	method       reflect.Value
+	takesPointer bool
+	want         any
+}
+
+// equalityOf returns the method that compares two values of a type, or nil.
+func equalityOf(t reflect.Type) *equality {
+	pointer := reflect.PointerTo(t)
+	for _, other := range []reflect.Type{t, pointer} {
 		for name, want := range map[string]any{"Equal": true, "Cmp": 0} {
-			signature := reflect.FuncOf([]reflect.Type{other.Type()}, []reflect.Type{reflect.TypeOf(want)}, false)
-			if method := a.Addr().MethodByName(name); method.IsValid() && method.Type() == signature {
-				return unless(method.Call([]reflect.Value{other})[0].Interface() == want, a), true
+			signature := reflect.FuncOf([]reflect.Type{pointer, other}, []reflect.Type{reflect.TypeOf(want)}, false)
+			if method, found := pointer.MethodByName(name); found && method.Type == signature {
+				return &equality{method.Func, other == pointer, want}
 			}
 		}
 	}
-	return nil, false
+	return nil
 }
 
-// differInTime compares instants. JSON has only the offset, so a zone whose offset varies is lost.
-// The local zone passes, because time.Now returns it.
 func (c *comparison) differInTime(a, b time.Time) *lossError {
-	if start, end := a.ZoneBounds(); c.use != sent && a.Location() != time.Local && !(start.IsZero() && end.IsZero()) {
+	if loss := losesZone(a, c.use); loss != nil || a.Equal(b) {
+		return loss
+	}
+	return changed(reflect.ValueOf(a))
+}
+
+// losesZone returns an error for a zone whose offset varies, because JSON has only the offset. The
+// local zone passes, because time.Now returns it.
+func losesZone(a time.Time, use purpose) *lossError {
+	if start, end := a.ZoneBounds(); use != sent && a.Location() != time.Local && !(start.IsZero() && end.IsZero()) {
 		return lossy("a time in the zone "+a.Location().String(), "use UTC(), and keep the zone's name in a string")
 	}
-	return unless(a.Equal(b), reflect.ValueOf(a))
+	return nil
 }
 
 func (c *comparison) differBehind(a, b reflect.Value) *lossError {
@@ -153,14 +177,21 @@ func (c *comparison) differBehind(a, b reflect.Value) *lossError {
 }
 
 func (c *comparison) differInFields(a, b reflect.Value) *lossError {
-	for index := range a.NumField() {
-		if f := a.Type().Field(index); f.Name != "_" && f.Type != extraType && f.Tag.Get("json") != "-" {
-			if loss := c.differ(readable(a.Field(index)), readable(b.Field(index))); loss != nil {
-				return loss.in("." + f.Name)
-			}
+	for _, index := range shapeOf(a.Type()).compared {
+		if loss := c.differ(readable(a.Field(index)), readable(b.Field(index))); loss != nil {
+			return loss.in("." + a.Type().Field(index).Name)
 		}
 	}
 	return nil
+}
+
+func comparedFields(t reflect.Type) (indexes []int) {
+	for index := range t.NumField() {
+		if f := t.Field(index); f.Name != "_" && f.Type != extraType && f.Tag.Get("json") != "-" {
+			indexes = append(indexes, index)
+		}
+	}
+	return indexes
 }
 
 func (c *comparison) differInElements(a, b reflect.Value) *lossError {
@@ -201,5 +232,8 @@ func addressable(v reflect.Value) reflect.Value {
 
 // readable returns an addressable field whose methods can be called although it is unexported.
 func readable(field reflect.Value) reflect.Value {
+	if field.CanSet() {
+		return field
+	}
 	return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem()
 }

@@ -90,11 +90,14 @@ func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner
 
 func sharedOf[S, A, R any](kind *Kind[S], run func(*Shared[S], A) (R, error)) runner {
 	return func(in *invocation) (done answer, err error) {
-		arg, state, _, refusal := prepare[S, A](kind, in)
+		arg, state, loaded, refusal := prepare[S, A](kind, in)
 		if refusal != nil {
 			return *refusal, nil
 		}
-		s, before := &Shared[S]{in, state, in.line.Key, in.now()}, show(&state)
+		s, before := &Shared[S]{in, state, in.line.Key, in.now()}, in.line.State
+		if !loaded.isExact {
+			before = show(&state)
+		}
 		result, err := run(s, arg)
 		if err != nil {
 			return done, err

@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"sync"
@@ -121,7 +122,7 @@ func (s *Sandbox) stream(ctx context.Context, c call, yield func(rawEvent) bool)
 		return err
 	}
 	if !method.mode.writes() {
-		return s.watch(ctx, c, yield)
+		return s.watch(ctx, c, method, yield)
 	}
 	digits, _, _ := strings.Cut(c.after, "-")
 	seen, _ := strconv.Atoi(digits)
@@ -148,13 +149,18 @@ func (s *Sandbox) stream(ctx context.Context, c call, yield func(rawEvent) bool)
 	return err
 }
 
-func (s *Sandbox) watch(ctx context.Context, c call, yield func(rawEvent) bool) error {
-	for cell := s.cell(entityID{c.kind, c.key}); ; c.after = "" {
+func (s *Sandbox) watch(ctx context.Context, c call, method method, yield func(rawEvent) bool) error {
+	run, rerun := s.call, s.call
+	if method.fanOut && c.depth == 0 {
+		c.headers, rerun = maps.Clone(c.headers), s.callTogether
+		maps.DeleteFunc(c.headers, func(name, _ string) bool { return isTrace(name) })
+	}
+	for cell := s.cell(entityID{c.kind, c.key}); ; c.after, run = "", rerun {
 		c.id = rand.Text() // or the calls of each run would get the answers of the first
 		var changed chan struct{}
 		var commits int
 		s.locked(func() { changed, commits = cell.changed, cell.commits })
-		result, err := s.call(ctx, c)
+		result, err := run(ctx, c)
 		if id := "0-" + digestOf(commits, result); err != nil || id != c.after && !yield(rawEvent{ID: id, Value: result}) {
 			return err
 		}
@@ -163,6 +169,41 @@ func (s *Sandbox) watch(ctx context.Context, c call, yield func(rawEvent) bool) 
 		case <-ctx.Done():
 			return interrupted(ctx, nil, ExecutedUnknown)
 		}
+	}
+}
+
+// sharedRun is one run of a method from NewFanOut. It belongs to none of its readers.
+type sharedRun struct {
+	ended chan struct{}
+	answer
+}
+
+// callTogether returns the result of the run that equal subscriptions share after a commit.
+func (s *Sandbox) callTogether(ctx context.Context, c call) (json.RawMessage, error) {
+	if ctx.Err() != nil {
+		return nil, interrupted(ctx, nil, ExecutedNo)
+	}
+	cell, name := s.cell(entityID{c.kind, c.key}), fmt.Sprintf("%q %q %q", c.method, c.args, c.headers)
+	var r *sharedRun
+	s.locked(func() {
+		if r = cell.fanOut[name]; r != nil {
+			return
+		}
+		r = &sharedRun{make(chan struct{}), answer{Failed: "the method called runtime.Goexit"}}
+		cell.fanOut = with(cell.fanOut, name, r)
+		go func() {
+			defer close(r.ended)
+			r.answer = s.run(context.Background(), tell{c.kind, c.method, c.key, c.args}, line{Headers: c.headers}, nil).answer
+			if r.OK == nil && r.Error == "" {
+				s.locked(func() { delete(cell.fanOut, name) })
+			}
+		}()
+	})
+	select {
+	case <-r.ended:
+		return r.result()
+	case <-ctx.Done():
+		return nil, interrupted(ctx, nil, ExecutedUnknown)
 	}
 }
 

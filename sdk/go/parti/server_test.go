@@ -139,7 +139,7 @@ func freePort(t *testing.T) (net.Addr, func(bool)) {
 	_ = listener.Close()
 	t.Setenv("PORT", fmt.Sprint(address.Port))
 	return address, func(want bool) {
-		for tries := 0; tries < 3000; tries++ {
+		for range 3000 {
 			connection, err := net.Dial("tcp", address.String())
 			if err == nil {
 				_ = connection.Close()

@@ -6,10 +6,12 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 	"unicode"
 )
 
@@ -21,6 +23,10 @@ type shape struct {
 	fields                    []field // with those of embedded structs
 	extra                     []int   // the index of the Extra that it embeds, or nil
 	loss                      *lossError
+	irregular                 bool      // a struct whose fields may come back equal although it does not
+	isTime                    bool      // a struct that converts to time.Time
+	compared                  []int     // the fields of a struct that differ compares
+	equality                  *equality // of a custom type, or nil
 }
 
 // field is a field of a struct that encoding/json writes.
@@ -32,15 +38,32 @@ type field struct {
 
 var shapes, plainTypes sync.Map
 
+var (
+	timeType   = reflect.TypeFor[time.Time]()
+	numberType = reflect.TypeFor[json.Number]()
+	stringType = reflect.TypeFor[string]()
+	intType    = reflect.TypeFor[int]()
+	floatType  = reflect.TypeFor[float64]()
+	boolType   = reflect.TypeFor[bool]()
+	scalar     shape
+)
+
 func shapeOf(t reflect.Type) *shape {
+	if t == stringType || t == intType || t == floatType || t == boolType {
+		return &scalar // most parts of a value, for which the lookup would cost more than their JSON
+	}
 	if known, ok := shapes.Load(t); ok {
 		return known.(*shape)
 	}
 	pointer := reflect.PointerTo(t)
 	s := &shape{marshals: marshals(t), pointerMarshals: marshals(pointer), unmarshals: unmarshals(pointer)}
+	if t == numberType {
+		s = &shape{} // its methods only write and read the literal
+	}
 	switch t.Kind() {
 	case reflect.Struct:
 		s.addFields(t, nil, false)
+		s.isTime, s.compared = t.ConvertibleTo(timeType), comparedFields(t)
 	case reflect.Pointer:
 		s.marshals = false // the method is found at the value to which it points
 	case reflect.Interface:
@@ -50,18 +73,33 @@ func shapeOf(t reflect.Type) *shape {
 	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
 		s.loss = lossy("a "+t.String(), "use plain data")
 	}
-	s.custom = s.marshals || s.pointerMarshals || s.unmarshals
+	if s.custom = s.marshals || s.pointerMarshals || s.unmarshals; s.custom {
+		s.equality = equalityOf(t)
+	}
 	shapes.Store(t, s)
 	return s
 }
 
 func marshals(t reflect.Type) bool {
 	return t.Implements(reflect.TypeFor[json.Marshaler]()) ||
-		t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+		t.Implements(reflect.TypeFor[jsonv2.MarshalerTo]()) ||
+		marshalsText(t)
+}
+
+func marshalsText(t reflect.Type) bool {
+	return t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) ||
+		t.Implements(reflect.TypeFor[encoding.TextAppender]())
+}
+
+// mayBeKey reports whether the keys of a map may have a type: a string, an integer or one with a text.
+func mayBeKey(t reflect.Type) bool {
+	zero := reflect.Zero(t)
+	return t.Kind() == reflect.String || zero.CanInt() || zero.CanUint() || marshalsText(t)
 }
 
 func unmarshals(t reflect.Type) bool {
 	return t.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
+		t.Implements(reflect.TypeFor[jsonv2.UnmarshalerFrom]()) ||
 		t.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 }
 
@@ -75,9 +113,7 @@ func (s *shape) addFields(t reflect.Type, index []int, behindPointer bool) {
 		f := t.Field(position)
 		f.Index = append(slices.Clone(index), position)
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if strings.ContainsFunc(name, isInvalidInTag) {
-			name = ""
-		}
+		name = usedName(name)
 		inner := f.Type
 		if inner.Kind() == reflect.Pointer && f.IsExported() {
 			inner = inner.Elem()
@@ -91,21 +127,35 @@ func (s *shape) addFields(t reflect.Type, index []int, behindPointer bool) {
 				s.extra = f.Index
 			}
 		case f.Anonymous && name == "" && inner.Kind() == reflect.Struct && len(index) < depthMax:
+			pointer := reflect.PointerTo(inner)
+			s.irregular = s.irregular || inner != f.Type || marshals(pointer) || unmarshals(pointer)
 			s.addFields(inner, f.Index, behindPointer || inner != f.Type)
 		case !f.IsExported():
 			s.loss = lossy("unexported", "export it, or tag it `json:\"-\"`").in("." + f.Name)
+		case name == "" && slices.Contains(strings.Split(options, ","), "embed"):
+			s.loss = &lossError{"." + f.Name, "has the tag option embed, which is not supported: remove it, or embed a struct in Go"}
 		case s.field(cmp.Or(name, f.Name)) != nil:
 			s.loss = lossy("a second field of its name", "rename it").in("." + f.Name)
 		default:
 			omittable := behindPointer || strings.Contains(options, "omit")
+			s.irregular = s.irregular || omitsIrregularly(f.Type, options)
 			s.fields = append(s.fields, field{f, cmp.Or(name, f.Name), omittable})
 		}
 	}
 }
 
-// isInvalidInTag reports whether encoding/json ignores the name in a tag that has a character.
-func isInvalidInTag(r rune) bool {
-	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("!#$%&()*+-./:;<=>?@[]^_{|}~ ", r)
+// usedName returns what encoding/json uses of the name in a tag. Of a name with a quote or a
+// backslash, that is the identifier at its start.
+func usedName(name string) string {
+	if !strings.ContainsAny(name, "\\'\"`") {
+		return string([]rune(name)) // with U+FFFD for each byte that is not UTF-8
+	}
+	if unicode.IsNumber([]rune(name)[0]) {
+		return ""
+	}
+	return name[:strings.IndexFunc(name, func(r rune) bool {
+		return r != '_' && !unicode.IsLetter(r) && !unicode.IsNumber(r)
+	})]
 }
 
 // field returns the field with a name in JSON, or nil.
@@ -162,7 +212,7 @@ func hasOnlyPlainParts(t reflect.Type, seen map[reflect.Type]bool) bool {
 	}
 	seen[t] = true
 	switch kind := t.Kind(); {
-	case shapeOf(t).custom, t == reflect.TypeFor[json.Number](), kind == reflect.Pointer, kind == reflect.Interface:
+	case shapeOf(t).custom, t == numberType, kind == reflect.Pointer, kind == reflect.Interface:
 		return false
 	case kind == reflect.Map && !hasOnlyPlainParts(t.Key(), seen):
 		return false

@@ -25,6 +25,7 @@ type fields = map[string]json.RawMessage
 type stored struct {
 	records []*record // all structs of the state
 	unknown []string  // the paths of the unknown fields
+	isExact bool      // this code writes the state exactly as it was saved
 }
 
 // decodeState reads a saved state, in which missing fields get their defaults. With whole, it
@@ -32,7 +33,7 @@ type stored struct {
 func decodeState[S any](data, defaults json.RawMessage, whole bool) (S, stored, error) {
 	var state, probe S
 	if data != nil && json.Unmarshal(data, &probe) == nil && bytes.Equal(show(&probe), data) {
-		return probe, stored{}, nil // the usual case: this code saved it
+		return probe, stored{isExact: true}, nil // the usual case: this code saved it
 	}
 	if data == nil {
 		return state, stored{}, json.Unmarshal(defaults, &state)
@@ -45,7 +46,7 @@ func decodeState[S any](data, defaults json.RawMessage, whole bool) (S, stored, 
 	if err != nil || unknown == nil || !whole {
 		return state, stored{unknown: unknown}, err
 	}
-	return state, stored{noteUnknown(&state, data), unknown}, nil
+	return state, stored{records: noteUnknown(&state, data), unknown: unknown}, nil
 }
 
 // decodeKnown is decode without the fields that the structs of *pointer lack, which the reader lists.
@@ -63,14 +64,19 @@ func decodeKnown(data, defaults json.RawMessage, pointer any, name string, whole
 
 // encodeState returns the JSON of a state, with the unknown data of the state that was read.
 func encodeState[S any](state *S, before stored, kind *Kind[S], appends bool) (json.RawMessage, error) {
-	data, err := encode(state, "state", saved)
+	known, read, err := encodeAndRead(state, "state", saved)
 	if err != nil {
 		return nil, err
 	}
-	if data, err = withUnknown(state, data, before.records, appends); err == nil && !isPlain(reflect.TypeFor[S]()) {
-		if _, _, err = decodeState[S](data, kind.defaults, true); err != nil {
-			err = fmt.Errorf("the state could not be read again: %w", err)
-		}
+	data, err := withUnknown(state, known, before.records, appends)
+	if err != nil || isPlain(reflect.TypeFor[S]()) {
+		return data, err
+	}
+	if bytes.Equal(data, known) && (read == nil || bytes.Equal(show(read), data)) {
+		return data, nil // the usual case of decodeState
+	}
+	if _, _, err = decodeState[S](data, kind.defaults, true); err != nil {
+		err = fmt.Errorf("the state could not be read again: %w", err)
 	}
 	return data, err
 }
@@ -257,7 +263,8 @@ func checkDefaults(t reflect.Type, defaults json.RawMessage, path string) {
 			continue
 		}
 		if f.omittable && !bytes.Equal(value, show(reflect.New(f.Type).Interface())) {
-			panic("parti: " + path + "." + f.key + " has a default, so it must not be omitted when empty")
+			panic("parti: " + path + "." + f.key + " has a default, so it must not be omitted when empty: " +
+				"remove the default, or the tag's omitempty or omitzero")
 		}
 		checkDefaults(f.Type, value, path+"."+f.key)
 	}

@@ -197,7 +197,7 @@ func (t *transport) attempt(ctx context.Context, r request, left time.Duration) 
 	}
 	defer cancel(nil)
 	if err == nil {
-		got.data, err = io.ReadAll(got.Body)
+		got.data, err = readBody(got.Body, got.ContentLength)
 		_ = got.Body.Close()
 	}
 	switch {
@@ -285,4 +285,11 @@ func sleep(ctx context.Context, d time.Duration) error {
 func (r response) number(header string) int64 {
 	n, _ := strconv.ParseInt(r.Header.Get(header), 10, 64)
 	return n
+}
+
+// readBody reads a whole body. With a declared length, it allocates once instead of growing.
+func readBody(body io.Reader, length int64) ([]byte, error) {
+	data := bytes.NewBuffer(make([]byte, 0, min(max(length, 0), readBytesMax)+bytes.MinRead))
+	_, err := data.ReadFrom(body)
+	return data.Bytes(), err
 }

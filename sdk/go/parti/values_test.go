@@ -95,6 +95,7 @@ func TestTypesThatEncodeAllTheirDataArrive(t *testing.T) {
 	arrives(t, time.Now().Round(0))
 	arrives(t, time.Date(2030, 1, 1, 0, 0, 0, 1, time.FixedZone("", 19800)))
 	arrives(t, Visit{Time: time.Unix(5, 0).UTC()})
+	arrives(t, struct{ time.Time }{time.Unix(5, 0).UTC()})
 	arrives(t, new(big.Int).Lsh(big.NewInt(1), 200))
 	arrives(t, big.NewRat(1, 3))
 	arrives(t, big.NewFloat(1.5))
@@ -115,7 +116,7 @@ func TestTypesThatEncodeLessThanTheirDataAreRefusedByName(t *testing.T) {
 }
 
 func TestWhatCannotBeReadAgainIsNeverSaved(t *testing.T) {
-	contains(t, journeys(t, struct{ time.Time }{})[0], failed, "cannot be read again", ".Value")
+	contains(t, journeys(t, struct{ colour }{})[0], failed, "cannot be read again", ".Value")
 	got := journeys(t, []colour{1})
 	contains(t, got[0], failed, "state.Value[0] cannot be read again")
 	contains(t, got[1], "executed: NO", "args[0].Value[0] cannot be read again")

@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { parseCron } from "./cron.js";
 import type { Headers } from "./headers.js";
+import { Heap } from "./heap.js";
 import type { Answer, ReminderLine, TellLine } from "./protocol.js";
 
 const RETRY_MS = 1000;
@@ -20,11 +21,21 @@ export interface Due extends TellLine {
   retryAtMs: number;
   failures: number;
   isRunning?: boolean;
-  /** For a tell: its sender and receiver, and the last tell between them before this one. */
+  /** Counts the rows in the order in which they were saved. */
+  order: number;
+  /** Its place in a heap. Any other that names this row is outdated. */
+  place?: Place;
+  /** For a tell: its sender and receiver, and the tells between them before and after this one. */
   lane?: string;
   before?: Due;
+  after?: Due;
   /** Returns how many runs were missed until `nowMs`, and the time of the next one. */
   tick?: (atMs: number, nowMs: number) => [missed: number, nextMs: number];
+}
+
+interface Place {
+  atMs: number;
+  row: Due;
 }
 
 /** Rows to set, and names of rows to delete. */
@@ -34,14 +45,20 @@ export class Agenda {
   readonly #rows = new Map<string, Due>();
   /** The newest tell of each lane. */
   readonly #last = new Map<string, Due>();
+  /** The names of the rows that each entity runs. */
+  readonly #names = new Map<string, Set<string>>();
+  /** The rows that may run: those at whose time the clock stops, and the periodic ones. */
+  readonly #stops = new Heap<Place>();
+  readonly #ticks = new Heap<Place>();
   #tells = 0;
+  #saved = 0;
 
   /** Returns the changes that a turn asks for. Throws if one of its reminders is invalid. */
   plan(kind: string, key: string, answer: Answer, nowMs: number, trace: Headers): Changes {
     const changes: Changes = new Map();
-    const fresh = () => ({ retryAtMs: 0, failures: 0, nonce: randomUUID() });
-    for (const row of answer.erased ? this.#rows.values() : []) {
-      if (row.kind === kind && row.key === key) changes.set(row.name, undefined);
+    const fresh = () => ({ retryAtMs: 0, failures: 0, order: 0, nonce: randomUUID() });
+    for (const name of answer.erased ? this.#namesOf({ kind, key }) : []) {
+      changes.set(name, undefined);
     }
     for (const reminder of answer.reminders ?? []) {
       const { method, args = [] } = reminder;
@@ -75,28 +92,40 @@ export class Agenda {
 
   apply(changes: Changes): void {
     for (const [name, row] of changes) {
-      this.#rows.delete(name);
-      if (row) this.#rows.set(name, row);
-      if (!row?.lane) continue;
-      row.before = this.#last.get(row.lane);
-      this.#last.set(row.lane, row);
+      this.#delete(name);
+      if (!row) continue;
+      row.order = this.#saved++;
+      this.#rows.set(name, row);
+      this.#namesOf(row).add(name);
+      if (row.lane) {
+        row.before = this.#last.get(row.lane);
+        if (row.before) row.before.after = row;
+        this.#last.set(row.lane, row);
+      }
+      this.#schedule(row);
     }
   }
 
   /** Returns the rows that are due, oldest first, except the tells behind one that is not. */
   due(nowMs: number): Due[] {
-    const due = new Set<Due>();
-    for (const row of this.#rows.values()) {
-      const isHeld = row.before && this.has(row.before) && !due.has(row.before);
-      if (nextMs(row) <= nowMs && !isHeld) due.add(row);
+    const due: Due[] = [];
+    for (const heap of [this.#stops, this.#ticks]) {
+      for (let first; (first = this.#first(heap)) && first.atMs <= nowMs;) {
+        due.push(first.row);
+        heap.removeFirst();
+      }
     }
-    return [...due].sort(byTime);
+    for (const row of due) this.#schedule(row);
+    // This loop also visits the rows that it adds.
+    for (const { after } of due) {
+      if (after && this.has(after) && nextMs(after) <= nowMs) due.push(after);
+    }
+    return due.sort(byTime);
   }
 
   /** Returns the earliest time of a one-time reminder, a tell or a retry. */
   nextOnceMs(): number {
-    const once = [...this.#rows.values()].filter((x) => (!x.tick || x.failures) && this.mayRun(x));
-    return once.reduce((earliest, row) => Math.min(earliest, nextMs(row)), Infinity);
+    return this.#first(this.#stops)?.atMs ?? Infinity;
   }
 
   /** Returns whether a row still exists, and no earlier tell of its lane does. */
@@ -112,14 +141,50 @@ export class Agenda {
   /** Deletes a row that has run, or moves it to its next time, unless its turn has replaced it. */
   finish(row: Due, nextMs: number | undefined): void {
     if (!this.has(row)) return;
-    if (nextMs === undefined) this.#rows.delete(row.name);
-    else this.#rows.set(row.name, { ...row, atMs: nextMs, failures: 0 });
+    if (nextMs === undefined) this.#delete(row.name);
+    else {
+      const next = { ...row, atMs: nextMs, failures: 0 };
+      this.#rows.set(row.name, next);
+      this.#schedule(next);
+    }
   }
 
   /** Delays a row that has failed. */
   postpone(row: Due, nowMs: number, pauseMs?: number): void {
     row.retryAtMs = nowMs + (pauseMs ?? RETRY_MS << Math.min(row.failures, RETRY_DOUBLINGS));
     row.failures++;
+    this.#schedule(row);
+  }
+
+  #delete(name: string): void {
+    const row = this.#rows.get(name);
+    if (!row) return;
+    this.#rows.delete(name);
+    this.#namesOf(row).delete(name);
+    if (row.after) this.#schedule(row.after);
+  }
+
+  #namesOf({ kind, key }: Pick<Due, "kind" | "key">): Set<string> {
+    const entity = JSON.stringify([kind, key]);
+    const names = this.#names.get(entity) ?? new Set();
+    this.#names.set(entity, names);
+    return names;
+  }
+
+  /** Gives a row a new place in its heap, if it may run. */
+  #schedule(row: Due): void {
+    if (!this.mayRun(row)) return;
+    row.place = { atMs: nextMs(row), row };
+    (row.tick && !row.failures ? this.#ticks : this.#stops).push(row.place);
+  }
+
+  /** Returns the earliest place of a heap, after removing the outdated ones before it. */
+  #first(heap: Heap<Place>): Place | undefined {
+    for (let first; (first = heap.first);) {
+      if (first.row.place === first && this.has(first.row)) return first;
+      heap.removeFirst();
+    }
+    return undefined;
   }
 }
 
@@ -128,7 +193,7 @@ function nextMs(row: Due): number {
 }
 
 function byTime(a: Due, b: Due): number {
-  return a.atMs - b.atMs;
+  return a.atMs - b.atMs || a.order - b.order;
 }
 
 function times(reminder: ReminderLine, nowMs: number): Pick<Due, "atMs" | "tick"> {

@@ -50,8 +50,11 @@ export interface ServerEvent {
   data: object;
 }
 
-/** Yields the lines of a response, and destroys it at the end. */
-async function* readLines(message: IncomingMessage, signal?: AbortSignal): AsyncGenerator<string> {
+/** Yields the lines of a response that arrive together, and destroys it at the end. */
+async function* readLines(
+  message: IncomingMessage,
+  signal?: AbortSignal,
+): AsyncGenerator<string[]> {
   const destroy = () => message.destroy(new Error("the sidecar is silent"));
   signal?.addEventListener("abort", destroy);
   let [timer, rest] = [setTimeout(destroy, SILENCE_MS_MAX), ""];
@@ -62,7 +65,7 @@ async function* readLines(message: IncomingMessage, signal?: AbortSignal): Async
       const lines = text.split("\n");
       lines[0] = rest + (lines[0] ?? "");
       rest = lines.pop() ?? "";
-      yield* lines;
+      yield lines;
       timer = setTimeout(destroy, SILENCE_MS_MAX);
     }
   } catch (error) {
@@ -81,15 +84,17 @@ export async function* readEvents(
   signal?: AbortSignal,
 ): AsyncGenerator<ServerEvent, void> {
   let fields = new Map<string, string>();
-  for await (const line of readLines(message, signal)) {
-    const [, name, value] = /^(\w+): ?(.*)$/s.exec(line) ?? [];
-    if (name !== undefined) fields.set(name, value ?? "");
-    if (line !== "" || !fields.has("data")) continue;
-    const data = parseJson(fields.get("data") ?? "") as object;
-    if (fields.get("event") === "error") throw errorOf(data);
-    if (fields.get("event") === "end") return;
-    yield { id: fields.get("id"), data };
-    fields = new Map();
+  for await (const lines of readLines(message, signal)) {
+    for (const line of lines) {
+      const [, name, value] = /^(\w+): ?(.*)$/s.exec(line) ?? [];
+      if (name !== undefined) fields.set(name, value ?? "");
+      if (line !== "" || !fields.has("data")) continue;
+      const data = parseJson(fields.get("data") ?? "") as object;
+      if (fields.get("event") === "error") throw errorOf(data);
+      if (fields.get("event") === "end") return;
+      yield { id: fields.get("id"), data };
+      fields = new Map();
+    }
   }
   throw cutOff("it has no last event");
 }

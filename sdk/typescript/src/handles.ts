@@ -6,7 +6,7 @@
 
 /** The hooks of promises, of test matchers and formatters, and of NestJS. */
 const HOOKS =
-  /^(then|asymmetricMatch|\$\$typeof|@@.*|onModule(Init|Destroy)|onApplication(Bootstrap|Shutdown)|beforeApplicationShutdown)$/;
+  /^(then|asymmetricMatch|hasAttribute|\$\$typeof|@@.*|onModule(Init|Destroy)|onApplication(Bootstrap|Shutdown)|beforeApplicationShutdown)$/;
 /** Loggers call these and never await them. pino takes a handle for a request, and calls `id`. */
 const LOGGERS_HOOKS = /^(toJSON|toString|valueOf|id)$/;
 

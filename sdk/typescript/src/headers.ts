@@ -28,6 +28,14 @@ export function normalized(headers: Headers = {}): Headers {
 
 /** Returns the headers of W3C Trace Context, which tells and nested calls pass on. */
 export function traceHeaders(headers: Headers = {}): Headers {
-  const isTrace = ([name]: [string, string]) => /^(traceparent|tracestate|baggage)$/i.test(name);
   return normalized(Object.fromEntries(Object.entries(headers).filter(isTrace)));
+}
+
+/** Returns the headers without those of W3C Trace Context. */
+export function withoutTrace(headers: Headers = {}): Headers {
+  return Object.fromEntries(Object.entries(headers).filter((header) => !isTrace(header)));
+}
+
+function isTrace([name]: [string, string]): boolean {
+  return /^(traceparent|tracestate|baggage)$/i.test(name);
 }

@@ -8,7 +8,8 @@
  */
 
 import { issuePaths, pathName, type Schema, validated } from "./schema.js";
-import { isPlainObject, REPLACED, stateToJson, stringify, toJson } from "./values.js";
+import { changedStateToJson, isPlainObject, isStateData, REPLACED, stateToJson } from "./values.js";
+import { stringify, toJson } from "./values.js";
 
 export type Fields = Record<string, unknown>;
 export type Path = (string | number)[];
@@ -73,12 +74,13 @@ export function loadWithSchema(schema: Schema, saved: Fields, warn: Warn): Loade
   const before = differences.length ? objectsIn(state) : undefined;
   const save = (left: Marked) => {
     if (left !== state) keepTopLevel(state, left, differences);
-    const json = stateToJson(left);
+    const json = changedStateToJson(left);
+    if (!differences.length && isReadAs(left, schema, json)) return json;
     if (assigned[0] !== undefined) throw overwritten(assigned[0]);
     const nested = differences.filter(({ holder }) => holder !== state);
     if (before) refuseReplaced(nested, before, objectsIn(left));
     const differenceAfter = (text: string) =>
-      firstDifference(JSON.parse(json), read(schema, JSON.parse(text), "state").state, []);
+      firstDifference(JSON.parse(json), read(schema, JSON.parse(text), "state").state);
     if (replaced.length) {
       const restored = stringify(withSavedValues(left));
       if (succeeds(() => !differenceAfter(restored))) return restored;
@@ -90,6 +92,12 @@ export function loadWithSchema(schema: Schema, saved: Fields, warn: Warn): Loade
     throw new TypeError(`${pathName("state", changed)} would be read differently: ${remedy}`);
   };
   return { state, save };
+}
+
+/** Returns whether a schema puts out exactly the state for its JSON, which is the usual case. */
+function isReadAs(state: Fields, schema: Schema, json: string): boolean {
+  const output = validated(schema, JSON.parse(json), "state");
+  return isStateData(output) && !firstDifference(state, output);
 }
 
 /**
@@ -115,7 +123,7 @@ export function upgradeWithSchema(
 
 /** Returns the names of the fields that a schema's output lacks, such as `args[0].note`. */
 export function droppedFields(given: unknown, output: unknown, name: string): string[] {
-  return [...compare(given, output, name)].flatMap((each) => (each.isUnknown ? [each.name] : []));
+  return compare(given, output, name).flatMap((each) => (each.isUnknown ? [each.name] : []));
 }
 
 /** Reads a saved state. Go saves an empty slice or map as `null`, which a schema may refuse. */
@@ -147,29 +155,37 @@ function readSaved(schema: Schema, saved: Fields, name: string): ReturnType<type
 
 function read(schema: Schema, saved: unknown, name: string) {
   const state = parsed(schema, saved, name);
-  const differences = [...compare(saved, state, "state")];
+  const differences = compare(saved, state, "state");
   for (const { holder, key, given, isUnknown } of differences) {
     if (isUnknown) define(holder, key, given);
   }
   return { state, differences };
 }
 
-/** Yields the fields that differ in a schema's output. All items of an array have one name. */
-function* compare(input: unknown, output: unknown, outer: string): Generator<Difference> {
+/** Adds the fields that differ in a schema's output to `all`. An array's items have one name. */
+function compare(
+  input: unknown,
+  output: unknown,
+  outer: string,
+  all: Difference[] = [],
+): Difference[] {
   if (Array.isArray(input) && Array.isArray(output)) {
-    for (const [n, item] of input.entries()) yield* compare(item, output[n], `${outer}[]`);
+    const name = `${outer}[]`;
+    for (let n = 0; n < input.length; n++) compare(input[n], output[n], name, all);
   } else if (isPlainObject(input) && isPlainObject(output)) {
-    for (const [key, given] of Object.entries(input)) {
+    for (const key of Object.keys(input)) {
+      const given = input[key];
       const isUnknown = !Object.hasOwn(output, key);
       if (!isUnknown && given === output[key]) continue;
       const name = `${outer}.${key}`;
       const isWhole = isUnknown || isReplaced(given, output[key]);
-      const inner = isWhole ? [] : [...compare(given, output[key], name)];
+      const inner = isWhole ? [] : compare(given, output[key], name);
       if (isWhole || (Array.isArray(given) && isReordered(inner))) {
-        yield { holder: output, source: input, name, key, given, isUnknown };
-      } else yield* inner;
+        all.push({ holder: output, source: input, name, key, given, isUnknown });
+      } else for (const each of inner) all.push(each);
     }
   }
+  return all;
 }
 
 /** Returns whether a value has moved to another item, so that an index does not identify an item. */
@@ -274,14 +290,23 @@ function succeeds(check: () => boolean): boolean {
   }
 }
 
-function firstDifference(a: unknown, b: unknown, path: Path): Path | undefined {
+function firstDifference(a: unknown, b: unknown): Path | undefined {
   if (a === b) return undefined;
-  if (!a || !b || typeof a !== "object" || typeof b !== "object") return path;
-  if (Array.isArray(a) !== Array.isArray(b)) return path;
-  for (const key of new Set([...Object.keys(a), ...Object.keys(b)])) {
-    const inner = [...path, Array.isArray(a) ? Number(key) : key];
-    const found = firstDifference((a as Fields)[key], (b as Fields)[key], inner);
-    if (found) return found;
+  if (!a || !b || typeof a !== "object" || typeof b !== "object") return [];
+  if (Array.isArray(a) !== Array.isArray(b)) return [];
+  if (Array.isArray(a) && Array.isArray(b)) {
+    for (let index = 0; index < Math.max(a.length, b.length); index++) {
+      const found = firstDifference(a[index], b[index]);
+      if (found) return [index, ...found];
+    }
+    return undefined;
+  }
+  for (const object of [a, b]) {
+    for (const key of Object.keys(object)) {
+      if (object === b && Object.hasOwn(a, key)) continue;
+      const found = firstDifference((a as Fields)[key], (b as Fields)[key]);
+      if (found) return [key, ...found];
+    }
   }
   return undefined;
 }

@@ -11,7 +11,7 @@
 import { isSchema, pathName, type Schema } from "./schema.js";
 import type { Fields, Loaded, Path, Warn } from "./schema-state.js";
 import { define, loadWithSchema, parsed, UNREAD, upgradeWithSchema } from "./schema-state.js";
-import { isPlainObject, stateToJson, stringify } from "./values.js";
+import { changedStateToJson, isPlainObject, stateToJson, stringify } from "./values.js";
 
 /** The declared state of a kind. */
 export interface Shape {
@@ -78,7 +78,8 @@ function plainShape(given: Fields): Shape {
       const entries = kept.map((key): [string, unknown] => [key, saved[key]]);
       const paths = removedPaths(defaults, left, deleted);
       if (paths.length) entries.push([REMOVED_KEY, paths]);
-      return stateToJson(entries.length ? { ...left, ...Object.fromEntries(entries) } : left);
+      const whole = entries.length ? { ...left, ...Object.fromEntries(entries) } : left;
+      return changedStateToJson(whole);
     };
     return { state, save };
   };

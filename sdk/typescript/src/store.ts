@@ -85,7 +85,8 @@ export class Store {
     if (status === 404) return undefined;
     const [revision, created] = [headers["parti-revision"], headers["parti-created"]];
     const stamps = { revision: Number(revision), created: Number(created) };
-    return { ...keyOf(toBytes(key, "key")), value: body, ...stamps };
+    const rawKey = toBytes(key, "key");
+    return { key: rawKey.toString(), rawKey, value: body, ...stamps };
   }
 
   /** Sets a key, and returns its new revision. */
@@ -115,9 +116,9 @@ export class Store {
       const page = await this.#transport.json<Page>({ ...read("/v1/range", options), query });
       revision ??= page.revision;
       for (const item of page.items) {
-        const stamps = { revision: item.revision, created: item.created };
-        const value = bytesField(item, "value");
-        entries.push({ ...keyOf(bytesField(item, "key")), value, ...stamps });
+        const { key, rawKey } = keyIn(item);
+        const { revision, created } = item;
+        entries.push({ key, rawKey, value: bytesField(item, "value"), revision, created });
       }
       if (!page.more || entries.length === options.limit) return { entries, revision };
     }
@@ -157,7 +158,8 @@ export class Store {
         const { changes = [] } = data as { changes?: { deleted?: true; revision: number }[] };
         for (const change of changes) {
           const value = change.deleted ? undefined : bytesField(change, "value");
-          yield { ...keyOf(bytesField(change, "key")), value, revision: change.revision };
+          const { key, rawKey } = keyIn(change);
+          yield { key, rawKey, value, revision: change.revision };
         }
       }
     })();
@@ -182,8 +184,10 @@ function read(path: string, { timeoutMs, signal }: RequestOptions): Request {
   return { method: "GET", path, timeoutMs, signal, repeatable: true };
 }
 
-function keyOf(rawKey: Buffer): { key: string; rawKey: Buffer } {
-  return { key: rawKey.toString(), rawKey };
+/** Returns the key of an entry or a change. A key that arrives as text needs no decoding. */
+function keyIn(item: object): { key: string; rawKey: Buffer } {
+  const rawKey = bytesField(item, "key");
+  return { key: (item as { key?: string }).key ?? rawKey.toString(), rawKey };
 }
 
 function encode(item: Compare | Action): object {

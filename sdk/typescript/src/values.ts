@@ -7,11 +7,22 @@ const DEPTH_MAX = 200;
 const KEY_BYTES_MAX = 1024;
 const NAME_BYTES_MAX = 512;
 const VALUE_BYTES_MAX = 1 << 20;
+/** A turn's state is examined up to this size, so a refusal takes little time at any size. */
+const EXAMINED_BYTES_MAX = 2 * VALUE_BYTES_MAX;
 
 /** @internal The key under which an object of a state notes the values that its schema replaced. */
 export const REPLACED = Symbol.for("parti.replaced");
 
+/** TypeScript does not declare this function yet. */
+const { isRawJSON } = JSON as JSON & { isRawJSON: (value: unknown) => boolean };
+
 type Rules = "message" | "voids" | "state";
+
+/** One search for a fault. It ends when the JSON is certain to take more than `roomBytes`. */
+interface Search {
+  rules: Rules;
+  roomBytes: number;
+}
 
 interface Fault {
   path: string;
@@ -35,10 +46,22 @@ export function stateToJson(state: unknown, name = "state"): string {
   return checkedJson(state, name, "state");
 }
 
-function checkedJson(value: unknown, name: string, rules: Rules): string {
-  const fault = findFault(value, 0, rules);
-  if (fault) throw new TypeError(`${name}${fault.path.slice(0, 200)} ${fault.problem}`);
-  return stringify(value);
+/** Returns whether `stateToJson` accepts a value. */
+export function isStateData(value: unknown): boolean {
+  return !findFault(value, 0, { rules: "state", roomBytes: Infinity });
+}
+
+/** Like `stateToJson`, but throws a RangeError early for a state that is far too large to save. */
+export function changedStateToJson(state: unknown): string {
+  return checkedJson(state, "state", "state", EXAMINED_BYTES_MAX);
+}
+
+function checkedJson(value: unknown, name: string, rules: Rules, roomBytes = Infinity): string {
+  const search = { rules, roomBytes };
+  const fault = findFault(value, 0, search);
+  if (!fault) return stringify(value);
+  const text = `${name}${fault.path.slice(0, 200)} ${fault.problem}`;
+  throw search.roomBytes < 0 ? new RangeError(text) : new TypeError(text);
 }
 
 /** Returns the JSON of a result, chunk or entry. Throws a RangeError if it is too large. */
@@ -69,7 +92,8 @@ export function stringify(value: unknown): string {
 /** Parses JSON. An integer that would be rounded becomes `Infinity`, for `checkParsed` to name. */
 export function parseExactly(json: string): { value: unknown; suspect: boolean } {
   const marked = replaceUnsafeIntegers(json, () => "1e999");
-  return { value: JSON.parse(marked), suspect: /\de\+?\d{3}/i.test(marked) };
+  // The number must end there, or each hexadecimal id such as "3e120f" would cause a search.
+  return { value: JSON.parse(marked), suspect: /\de\+?\d{3,}\s*(?:[,\]}]|$)/i.test(marked) };
 }
 
 /** Throws a TypeError that names the first number that `parseExactly` could not represent. */
@@ -106,7 +130,15 @@ export function isPlainObject(value: unknown): value is Record<string, unknown> 
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
-function findFault(value: unknown, depth: number, rules: Rules): Fault | undefined {
+const TOO_LARGE: Fault = {
+  path: "",
+  problem: `takes the state above ${EXAMINED_BYTES_MAX} bytes, the limit is ${VALUE_BYTES_MAX}`,
+};
+
+function findFault(value: unknown, depth: number, search: Search): Fault | undefined {
+  // Each value takes at least one byte, and is followed by a comma or a bracket.
+  search.roomBytes -= typeof value === "string" ? value.length + 3 : 2;
+  if (search.roomBytes < 0) return TOO_LARGE;
   switch (typeof value) {
     case "boolean":
       return undefined;
@@ -118,43 +150,50 @@ function findFault(value: unknown, depth: number, rules: Rules): Fault | undefin
       if (value === null) return undefined;
       if (depth === DEPTH_MAX) return lossy(`circular or over ${DEPTH_MAX} levels deep`, "ids");
       return Array.isArray(value)
-        ? faultOfArray(value, depth, rules)
-        : faultOfObject(value, depth, rules);
+        ? faultOfArray(value, depth, search)
+        : faultOfObject(value, depth, search);
     case "undefined":
-      return rules === "voids" ? undefined : lossy("undefined", "null");
+      return search.rules === "voids" ? undefined : lossy("undefined", "null");
     default:
       return lossy(`a ${typeof value}`, "plain data, such as a string");
   }
 }
 
-function faultOfArray(array: unknown[], depth: number, rules: Rules): Fault | undefined {
+function faultOfArray(array: unknown[], depth: number, search: Search): Fault | undefined {
   // Only `Array.prototype` is itself an array; the prototypes of subclasses are not.
-  if (!Array.isArray(Object.getPrototypeOf(array))) return faultOfObject(array, depth, rules);
+  if (!Array.isArray(Object.getPrototypeOf(array))) return faultOfObject(array, depth, search);
   for (let index = 0; index < array.length; index++) {
-    const fault = findFault(array[index], depth + 1, rules);
+    const fault = findFault(array[index], depth + 1, search);
     if (fault) return { ...fault, path: `[${index}]${fault.path}` };
   }
-  const extra = Object.keys(array)[array.length];
-  return extra === undefined
-    ? undefined
-    : { ...lossy("a property of an array", "an object"), path: `.${extra}` };
+  // Counting the keys instead would make a string of each index.
+  if (Object.values(array).length <= array.length) return undefined;
+  const extra = String(Object.keys(array)[array.length]);
+  return { ...lossy("a property of an array", "an object"), path: `.${extra}` };
 }
 
-function faultOfObject(object: object, depth: number, rules: Rules): Fault | undefined {
+function faultOfObject(object: object, depth: number, search: Search): Fault | undefined {
   if (!isPlainObject(object)) {
     const type = (object as { constructor?: { name?: string } }).constructor?.name;
     const what = type ? `an instance of ${type}` : "an instance of a class";
     return lossy(what, "a plain object, an array or a string");
   }
-  if (rules === "state" && Object.getPrototypeOf(object) === null) {
-    return lossy("an object without a prototype", "{ ...object }, or pairs for users' keys");
+  if (Object.getPrototypeOf(object) === null) {
+    // Its text would pass none of these checks, and a large integer in it would be rounded.
+    if (isRawJSON(object)) return lossy("a result of JSON.rawJSON", "a number or a string");
+    if (search.rules === "state") {
+      return lossy("an object without a prototype", "{ ...object }, or pairs for users' keys");
+    }
   }
   if (Object.getOwnPropertySymbols(object).some((key) => key !== REPLACED)) {
     return lossy("keyed by a symbol", "strings");
   }
   for (const key of Object.keys(object)) {
     if (!key.isWellFormed()) return lossy("keyed by a lone surrogate", "whole text");
-    const fault = object[key] === undefined ? undefined : findFault(object[key], depth + 1, rules);
+    const part = object[key];
+    if (part === undefined) continue;
+    search.roomBytes -= key.length + 3;
+    const fault = findFault(part, depth + 1, search);
     if (fault) return { ...fault, path: `.${key}${fault.path}` };
   }
   return undefined;
@@ -178,8 +217,9 @@ export function toBytes(value: Bytes, name: string): Buffer {
 /** Returns the bytes of a field that the sidecar writes as text, or else as `NAME_base64`. */
 export function bytesField(object: object, name: string): Buffer {
   const fields = object as Record<string, string | undefined>;
-  const encoded = fields[`${name}_base64`];
-  return encoded === undefined ? Buffer.from(fields[name] ?? "") : Buffer.from(encoded, "base64");
+  const text = fields[name];
+  if (text !== undefined) return Buffer.from(text);
+  return Buffer.from(fields[`${name}_base64`] ?? "", "base64");
 }
 
 /** Returns the key of an entity. Throws a TypeError if it cannot be routed or stored. */

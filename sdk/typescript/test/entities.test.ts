@@ -199,3 +199,43 @@ test("streams: a subscriber sees each saved turn", async () => {
   }
   assert.deepEqual(seen, [0, 2, 4]);
 });
+
+test("streams: only equal subscriptions with fanOut share a run", async () => {
+  const { key, probe } = fresh();
+  const view = (topic: string, headers = {}) =>
+    caller.entity(Probe, key, { headers }).together(topic);
+  const traceparent = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`;
+  const [first, second] = [view("a", { user: "x" }), view("a", { User: "x", traceparent })];
+  const others = [view("b", { user: "x" }), view("a", { user: "y" }), view("a")];
+  const viewers = [first, second, ...others, probe.alone("a"), probe.alone("a")];
+  const runs = async () => {
+    const results = await Promise.all(viewers.map(async (each) => (await each.next()).value?.run));
+    return results.map((run) => results.indexOf(run));
+  };
+  assert.deepEqual(await runs(), [0, 1, 2, 3, 4, 5, 6]);
+  await probe.add(1);
+  assert.deepEqual(await runs(), [0, 0, 2, 3, 4, 5, 6]);
+  await first.return();
+  await probe.add(1);
+  const late = view("a", { user: "x", traceparent });
+  const [kept, own] = [(await second.next()).value, (await late.next()).value];
+  assert.deepEqual({ ...kept, run: "" }, { run: "", count: 2, topic: "a", headers: { user: "x" } });
+  assert.deepEqual({ ...own, run: kept?.run }, kept);
+  assert.notEqual(own?.run, kept?.run);
+  await Promise.all([...viewers, late].map((each) => each.return()));
+});
+
+test("streams: each viewer of a shared run gets its own failure", async () => {
+  const { key, probe } = fresh();
+  const viewers = ["a", "b"].map((id) => ({
+    id,
+    of: caller.entity(Probe, key, id).together("fail"),
+  }));
+  for (const { of } of viewers) await of.next();
+  await probe.add(1);
+  const errors = await Promise.all(viewers.map(({ of }) => of.next().catch((e: unknown) => e)));
+  assert.deepEqual(
+    (errors as PartiError[]).map(({ reason, callId }) => [reason, callId]),
+    viewers.map(({ id }) => ["HANDLER_FAILED", id]),
+  );
+});

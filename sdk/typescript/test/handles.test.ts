@@ -15,7 +15,7 @@ function counting(name: string) {
 
 const ORDINARY = ["toJSON", "toString", "valueOf", "id", "inspect", "constructor", "name", "code"];
 
-for (const name of [...ORDINARY, "onModuleInit", "asymmetricMatch"]) {
+for (const name of [...ORDINARY, "onModuleInit", "asymmetricMatch", "hasAttribute"]) {
   test(`a method named ${name} can be called and told`, async () => {
     const Odd = counting(name);
     const Teller = entity("Teller", {

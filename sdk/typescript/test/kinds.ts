@@ -1,15 +1,21 @@
 // The entities that the tests run in a sandbox, behind the HTTP server, and in a cluster.
 
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { invocations, type Parent } from "../src/caller.js";
-import { call, entity, EntityError, log, remote, resumable } from "../src/index.js";
+import { call, entity, EntityError, fanOut, log, remote, resumable } from "../src/index.js";
+
+const { rawJSON } = JSON as JSON & { rawJSON: (text: string) => object };
 
 /** Values that JSON would change, and the words by which each is refused. */
 export const LOSSY: Record<string, [make: () => unknown, words: RegExp]> = {
   map: [() => new Map([[1, 2]]), /deep\[0\] is an instance of Map/],
   set: [() => new Set([1]), /deep\[0\] .* Set/],
   date: [() => new Date(), /deep\[0\] .* Date/],
+  instant: [() => Temporal.Now.instant(), /deep\[0\] is an instance of Instant/],
+  duration: [() => Temporal.Duration.from("PT1S"), /deep\[0\] is an instance of Duration/],
+  raw: [() => rawJSON("9007199254740993"), /deep\[0\] is a result of JSON\.rawJSON/],
   bytes: [() => Buffer.from("a"), /deep\[0\] .* Buffer/],
   instance: [() => new URL("http://a"), /deep\[0\] .* URL/],
   nan: [() => NaN, /deep\[0\] is NaN/],
@@ -99,7 +105,15 @@ export const Probe = entity("Probe", {
     findAll: (c): Promise<unknown> => Promise.all([call(Probe, c.key).find([])]),
     descend: (c) => call(Self, c.key).descend(),
   },
-  watches: { counts: (c) => c.state.count, firstTick: (c) => c.state.ticks[0] },
+  watches: {
+    counts: (c) => c.state.count,
+    firstTick: (c) => c.state.ticks[0],
+    alone: (_, topic: string) => ({ run: randomUUID(), topic }),
+    together: fanOut((c, topic: string) => {
+      if (topic === "fail" && c.state.count) throw new Error("no");
+      return { run: randomUUID(), count: c.state.count, topic, headers: c.headers };
+    }),
+  },
 });
 
 const Reader = remote<{ headers(): Record<string, string>; note(): void }>("Journal");

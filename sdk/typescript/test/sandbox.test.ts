@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { parseCron } from "../src/cron.js";
-import { entity, events, log, resumable } from "../src/index.js";
+import { entity, events, fanOut, log, resumable } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 import { Probe } from "./kinds.js";
 import { until } from "./support.js";
@@ -85,6 +85,8 @@ test("a definition that cannot work is refused", () => {
   assert.throws(() => entity("A", { state: {}, turns: { run }, shared: { run } }), /twice/);
   assert.throws(() => entity("A", { state: {}, version: 0 }), /version/);
   assert.throws(() => entity("", { state: {} }), /name of a kind/);
+  assert.throws(() => entity("A", { state: {}, shared: { a: fanOut((c) => c.key) } }), /watches/);
+  assert.throws(() => fanOut(async function* () {}), /returns its result/);
   assert.throws(() => new Sandbox(Probe, Probe), /twice/);
 });
 

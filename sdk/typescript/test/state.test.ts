@@ -44,6 +44,21 @@ test("a state that is too large names its largest field", async () => {
   );
 });
 
+test("a state of any size is refused without being read to its end", async () => {
+  let reads = 0;
+  const line = {
+    get text() {
+      return (reads++, "x".repeat(100));
+    },
+  };
+  const state = { lines: [] as { text: string }[] };
+  await assert.rejects(
+    deployments()(state, (c) => (c.state.lines = Array<typeof line>(5_000_000).fill(line))),
+    /state\.lines\[\d+\].* takes the state above 2097152 bytes, the limit is 1048576/,
+  );
+  assert.ok(reads < 50_000, `${reads} items were read`);
+});
+
 test("code that knows an undeclared field can remove it", async (t) => {
   captureLog(t);
   type Cart = { n: number; coupon?: string };

@@ -37,3 +37,8 @@ export async function until(condition: () => boolean): Promise<void> {
   const signal = AbortSignal.timeout(60_000);
   while (!condition()) await sleep(10, undefined, { signal });
 }
+
+/** Returns a function that draws integers below a limit, in a sequence that the seed determines. */
+export function randomBelow(seed: number): (limit: number) => number {
+  return (limit) => (seed = (seed * 48271) % 0x7fffffff) % limit;
+}

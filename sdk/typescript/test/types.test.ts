@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { call, entity, remote } from "../src/index.js";
+import { call, entity, fanOut, log, remote } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 
 const Customer = entity("Customer", {
@@ -76,4 +76,22 @@ test("a shared method that calls its own kind keeps the types of the kind", asyn
   // @ts-expect-error: the result is a string
   const count: number = await room.findNextDoor("bob");
   assert.deepEqual([count, await room.findNextDoor("ann")], [undefined, undefined]);
+});
+
+test("fanOut keeps the types of a subscription, also as a kind's only method", async () => {
+  const Plain = entity("Plain", {
+    state: { n: 1 },
+    watches: { sum: fanOut((c, more: number) => c.state.n + more) },
+  });
+  const Logged = entity("Logged", {
+    state: {},
+    logs: { lines: log<string>() },
+    watches: { lines: fanOut((c) => c.logs.lines.read(0)) },
+  });
+  const sandbox = new Sandbox(Plain, Logged);
+  const sums: AsyncGenerator<number, void> = sandbox.entity(Plain, "a").sum(2);
+  const lines: AsyncGenerator<readonly string[], void> = sandbox.entity(Logged, "a").lines();
+  assert.deepEqual([(await sums.next()).value, (await lines.next()).value], [3, []]);
+  // @ts-expect-error: the argument is a number
+  sandbox.entity(Plain, "a").sum("2");
 });

@@ -45,7 +45,7 @@ def application(language: str, folder: Path, *, is_released: bool = False) -> li
     if not is_released:
         return go_app(folder)
     needs = f'require {GO_MODULE} v0.0.0\nreplace {GO_MODULE} => "{released_sdks() / language}"\n'
-    (folder / "go.mod").write_text(f"module app\ngo 1.24\n{needs}")
+    (folder / "go.mod").write_text(f"module app\ngo 1.27.0\n{needs}")
     command, environment = ["go", "build", "-trimpath"], {**os.environ, "CGO_ENABLED": "0"}
     run(command, environment=environment, folder=folder, deadline_s=BUILD_S)
     return [str(folder / "app")]
