@@ -26,6 +26,7 @@ type attachment struct {
 	epochs       map[int]*epoch
 	streamed     map[uint64]*Message // the unanswered messages that asked for a streamed reply
 	preparations map[int]*preparation
+	runners      runners
 	closing      bool
 	expiry       *time.Timer // one for all waiting messages
 	nextExpiry   time.Time   // zero while it is not set

@@ -62,15 +62,17 @@ func (c *Client) Send(ctx context.Context, m Outgoing) (Reply, error) {
 	if failed != nil {
 		return Reply{}, failed
 	}
-	ctx, cancel := withDefaultTimeout(ctx)
-	defer cancel()
+	deadline, limited := ctx.Deadline()
+	if !limited {
+		deadline = time.Now().Add(defaultTimeout)
+	}
 	// The data is copied, because a frame may still be written after its caller has given up.
 	data := copies.Get().(*[]byte)
 	*data = append((*data)[:0], m.Data...)
 	request.Payload = *data
 	var reply Reply
-	err := retrying(ctx, &m.Idempotent, func() (failed *failure) {
-		reply, failed = c.sender.send(ctx, request)
+	err := retryingUntil(ctx, deadline, &m.Idempotent, func() (failed *failure) {
+		reply, failed = c.sender.send(ctx, deadline, request)
 		return failed
 	})
 	if err == nil && cap(*data) <= 2*len(*data) { // it was written, and pins no memory of a larger one
@@ -160,11 +162,27 @@ func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFun
 	return context.WithTimeout(ctx, defaultTimeout)
 }
 
-// retrying repeats an attempt while that is safe and the deadline of ctx allows it. Once an attempt
-// may have run, a later refusal is reported as an unknown outcome.
+// endedIfPast returns ctx, or a context that has ended if the deadline has passed. If ctx has a
+// deadline, it is the same one.
+func endedIfPast(ctx context.Context, deadline time.Time) context.Context {
+	if time.Now().Before(deadline) {
+		return ctx
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	cancel()
+	return ctx
+}
+
+// retrying is retryingUntil the deadline of ctx.
 func retrying(ctx context.Context, repeatable *bool, attempt func() *failure) error {
-	pauses, mayHaveRun := backoff{first: retryPause, longest: retryPauseMax}, false
 	deadline, _ := ctx.Deadline()
+	return retryingUntil(ctx, deadline, repeatable, attempt)
+}
+
+// retryingUntil repeats an attempt while that is safe and the deadline allows it. Once an attempt
+// may have run, a later refusal is reported as an unknown outcome.
+func retryingUntil(ctx context.Context, deadline time.Time, repeatable *bool, attempt func() *failure) error {
+	pauses, mayHaveRun := backoff{first: retryPause, longest: retryPauseMax}, false
 	for {
 		var failed *failure
 		if ctx.Err() != nil {
@@ -180,6 +198,7 @@ func retrying(ctx context.Context, repeatable *bool, attempt func() *failure) er
 			}
 			if pause := max(failed.retryAfter, pauses.next()); pause < left {
 				sleep(ctx, pause)
+				ctx = endedIfPast(ctx, deadline)
 				continue
 			}
 		}

@@ -37,7 +37,7 @@ func TestTheUnreadableFieldsOfAnItemGetTheirDefaults(t *testing.T) {
 		`{}`: "1 ", `not json`: "1 ", `[]`: "1 ", `{"weight": 0, "data": null}`: "1 ", `{"Weight": 2}`: "1 ",
 		`{"weight": "5", "data": "gold"}`: `1 "gold"`, `{"weight": 1000001}`: "1 ", `{"weight": 5, "data": [1, 2]}`: "5 [1,2]",
 	} {
-		if item := decodeItem("a", []byte(value)); fmt.Sprintf("%d %s", item.Weight, item.Data) != want {
+		if item := decodeItem("a", []byte(value)); fmt.Sprintf("%d %s", item.Weight, []byte(item.Data)) != want {
 			t.Errorf("%s: got %v, want %s", value, item, want)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -451,4 +452,20 @@ func TestAStreamThatReachesNoSidecarIsNotExecuted(t *testing.T) {
 	fails(t, err, context.DeadlineExceeded, "DEADLINE_EXCEEDED")
 	client.Close()
 	fails(t, outcome(t.Context()), worker.ErrNotExecuted, "DRAINING")
+}
+
+func TestAComputingHandlerHoldsBackNoOtherMessageOrResult(t *testing.T) {
+	var stop atomic.Bool
+	defer stop.Store(true)
+	_, a := attach(t, worker.Worker{Concurrency: worker.ByKey, Handle: func(_ context.Context, m *worker.Message) ([]byte, error) {
+		for m.Key == "long" && !stop.Load() {
+		}
+		return nil, nil
+	}}, 0, 60_000)
+	check(t, a.Send(deliver(1, "a", "long", "a")))
+	expectFrames(t, a, "result 1", "result 3")
+	check(t, a.Send(deliver(4, "b")))
+	expectFrames(t, a, "result 4")
+	stop.Store(true)
+	expectFrames(t, a, "result 2")
 }

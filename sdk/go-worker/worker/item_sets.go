@@ -144,6 +144,10 @@ func (item ItemSpec) encode() ([]byte, error) {
 		if json.Compact(&data, item.Data) != nil || !utf8.Valid(item.Data) {
 			return nil, fmt.Errorf("the data of %q is not JSON in UTF-8: %.40q", item.Name, item.Data)
 		}
+		if isTooDeep(data.Bytes()) {
+			return nil, fmt.Errorf("the data of %q is nested too deeply, the limit is %d levels: "+
+				"flatten it, or refer to its parts by ids", item.Name, itemLevelsMax)
+		}
 		fields = append(fields, `"data":`+data.String())
 	}
 	value := "{" + strings.Join(fields, ",") + "}"
@@ -151,6 +155,26 @@ func (item ItemSpec) encode() ([]byte, error) {
 		return nil, fmt.Errorf("the data of %q takes %d bytes, the limit is %d", item.Name, len(value), itemValueBytesMax)
 	}
 	return []byte(value), nil
+}
+
+// isTooDeep reports whether valid JSON has more than itemLevelsMax levels of arrays and objects.
+func isTooDeep(data []byte) bool {
+	if bytes.Count(data, []byte("["))+bytes.Count(data, []byte("{")) <= itemLevelsMax {
+		return false
+	}
+	tokens := json.NewDecoder(bytes.NewReader(data))
+	tokens.UseNumber() // a number beyond float64 would end the search
+	for depth := 0; depth <= itemLevelsMax; {
+		switch token, err := tokens.Token(); {
+		case err != nil:
+			return false
+		case token == json.Delim('[') || token == json.Delim('{'):
+			depth++
+		case token == json.Delim(']') || token == json.Delim('}'):
+			depth--
+		}
+	}
+	return true
 }
 
 // decodeItem decodes a stored item. Any client can write the key, so invalid fields get defaults.

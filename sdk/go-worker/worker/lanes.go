@@ -12,8 +12,9 @@ import (
 )
 
 // lane is a queue whose messages run one at a time. It serves a partition, a key or one message,
-// and has a goroutine while it is not empty.
+// and is ready or has a runner while it is not empty.
 type lane struct {
+	epoch   *epoch
 	name    laneName
 	queue   []*Message
 	running *Message
@@ -55,7 +56,7 @@ func (a *attachment) deliver(frame *pb.Deliver) error {
 	messages, headers, now := make([]*Message, count), make([][]byte, count), time.Now()
 	for at, id := range frame.Id {
 		messages[at] = &Message{
-			id: id, lone: count == 1, Partition: int(element(frame.Partition, at)), Epoch: int64(element(frame.Epoch, at)),
+			id: id, Partition: int(element(frame.Partition, at)), Epoch: int64(element(frame.Epoch, at)),
 			Key: string(element(frame.Key, at)), Data: element(frame.Payload, at),
 		}
 		if timeout := time.Duration(element(frame.TimeoutMs, at)) * time.Millisecond; timeout > 0 {
@@ -110,9 +111,10 @@ func (a *attachment) admit(m *Message, serialized []byte) {
 	name := e.laneNameOf(m)
 	l := e.lanes[name]
 	if l == nil {
-		l = &lane{name: name}
+		l = &lane{epoch: e, name: name}
 		e.lanes[name] = l
-		e.work.Go(func() { e.drain(l) })
+		e.work.Add(1)
+		a.schedule(l)
 	}
 	l.queue = append(l.queue, m)
 	a.expireAt(m.expires)
@@ -141,6 +143,7 @@ func (e *epoch) drain(l *lane) {
 	for m := e.next(l); m != nil; m = e.next(l) {
 		e.run(l, m)
 	}
+	e.work.Done()
 }
 
 // next returns the lane's next message that may start, or removes the lane and returns nil.
@@ -152,6 +155,7 @@ func (e *epoch) next(l *lane) *Message {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for len(l.queue) > 0 {
+		e.startSpares()
 		ending := e.serving.Err() != nil
 		if !ending && !e.lease.held() {
 			e.mu.Unlock()
@@ -194,8 +198,8 @@ func (e *epoch) run(l *lane, m *Message) {
 	defer func() {
 		if !returned {
 			recovered := recover()
-			if err = newPanicked(recovered); recovered == nil { // runtime.Goexit ends the lane's goroutine
-				defer e.work.Go(func() { e.drain(l) })
+			if err = newPanicked(recovered); recovered == nil { // runtime.Goexit ends the runner
+				defer e.replaceRunner(l)
 			}
 		}
 		e.answer(l, m, reply, err)
@@ -220,6 +224,7 @@ func (e *epoch) answer(l *lane, m *Message, reply []byte, err error) {
 	}
 	m.ctx.cancel(context.Canceled)
 	e.mu.Lock()
+	defer e.mu.Unlock()
 	l.running = nil
 	e.Monitor.running.Add(-1)
 	if m.overdue >= overdueAfter {
@@ -232,11 +237,7 @@ func (e *epoch) answer(l *lane, m *Message, reply []byte, err error) {
 	e.meter.advance(now, -1)
 	delete(e.streamed, m.id)
 	e.out.putResult(m.id, payload, detail)
-	lone := m.lone && len(l.queue) == 0 && len(payload) <= loneBytesMax
-	e.mu.Unlock()
-	if !lone || !e.out.writeNow() {
-		notify(e.out.wake)
-	}
+	e.runners.unwritten = true
 }
 
 // detailOf describes the error of a handler. One that was interrupted has an unknown outcome.

@@ -40,6 +40,7 @@ const (
 	retryPause        = 20 * time.Millisecond
 	retryPauseMax     = time.Second
 	repeatLeftMin     = 100 * time.Millisecond // with less, a repeat after a full limit would end unknown
+	resumesPerWake    = 64                     // a queued call lets at most this many answered callers run first
 	unsettledMax      = 65536
 	unsettledBytesMax = 64 << 20
 
@@ -74,6 +75,7 @@ const (
 	itemNameBytesMax  = 512
 	itemWeightMax     = 1_000_000
 	itemValueBytesMax = 12 << 10
+	itemLevelsMax     = 200
 	itemsPerBatch     = 128 // the most actions of one transaction
 	itemReadsMax      = 64  // concurrent reads for one set
 	itemListTimeout   = 5 * time.Second

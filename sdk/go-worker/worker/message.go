@@ -30,7 +30,6 @@ type Message struct {
 	overdue  time.Duration // since its context has ended; server.watch writes it under server.mu
 	caller   caller
 	ctx      *lazyContext // set under server.mu when the handler starts
-	lone     bool         // it came in a frame of its own
 
 	mu      sync.Mutex
 	joined  []byte        // the chunks for a sender that reads no stream

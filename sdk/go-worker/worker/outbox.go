@@ -147,8 +147,8 @@ func (o *outbox) write(ctx context.Context, stream workerStream) {
 	}
 }
 
-// writeNow writes the waiting frames if the writer is idle, and reports whether it has. For a lone
-// result, that is faster than waking the writer.
+// writeNow writes the waiting frames if the writer is idle, and reports whether it has. That is
+// faster than waking the writer.
 func (o *outbox) writeNow() bool {
 	if !o.writing.TryLock() {
 		return false

@@ -131,7 +131,7 @@ func TestAFullLimitIsNotTriedAgainJustBeforeTheDeadline(t *testing.T) {
 func TestAnAlmostFullClientDoesNotRepeatWhatALimitHasRefused(t *testing.T) {
 	full := []*pb.ItemError{{Detail: &pb.ErrorDetail{Reason: pb.Reason_REASON_OVERLOADED, NotExecuted: true}}}
 	for s, final := range map[*sender]bool{{count: 1}: false, {count: unsettledMax - 9}: true, {bytes: unsettledBytesMax - 9}: true} {
-		c := &call{request: &pb.SendRequest{}, done: make(chan struct{})}
+		c := &call{request: &pb.SendRequest{}, done: make(chan struct{}, 1)}
 		s.sent = map[uint64]*call{1: c}
 		if failed := s.answer(&pb.ResultFrame{Id: []uint64{1}, Errors: full}); failed != nil || c.failed.final != final {
 			t.Errorf("with %d messages and %d bytes: %v, final %v", s.count, s.bytes, failed, c.failed.final)

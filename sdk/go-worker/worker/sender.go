@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
@@ -14,10 +15,17 @@ import (
 
 // sender keeps one Router.SendStream open. A frame takes the messages that are ready, and never
 // waits for more.
+//
+// Callers that have just got their replies often send again at once. While some of them have not
+// resumed, the writer is woken by the last one, instead of by each new message. It could hardly get
+// a CPU before them, and would otherwise split their messages into many frames.
 type sender struct {
 	conn  *grpc.ClientConn
 	close context.CancelFunc
 	wake  chan struct{}
+
+	resuming atomic.Int64 // callers that have an answer, and have not run since
+	idle     sync.Pool    // of calls whose outcome was read
 
 	writing sync.Mutex // held from taking a frame until it is written
 	stream  sendStream // nil unless write is running
@@ -32,15 +40,17 @@ type sender struct {
 	draining  bool     // the open stream takes no more messages
 	lastError *failure // why no stream is open, or nil
 	closed    bool
-	batching  bool // the last frame had several results, so several calls are about to come
 }
 
 // call is one attempt to send a message.
 type call struct {
 	request  *pb.SendRequest
 	deadline time.Time
-	isSent   bool // guarded by sender.mu
+	isSent   bool // guarded by sender.mu, like the next two
+	givenUp  bool // its context has ended
+	resuming bool // it counts in sender.resuming
 	done     chan struct{}
+	timer    *time.Timer // for the default timeout; a context for each call would cost more
 	reply    Reply
 	failed   *failure
 }
@@ -54,26 +64,54 @@ func startSender(conn *grpc.ClientConn) *sender {
 	return s
 }
 
-// send makes one attempt. The context has a deadline.
-func (s *sender) send(ctx context.Context, request *pb.SendRequest) (Reply, *failure) {
-	c := &call{request: request, done: make(chan struct{})}
-	c.deadline, _ = ctx.Deadline()
+func newCall() *call {
+	c := &call{done: make(chan struct{}, 1), timer: time.NewTimer(forever)}
+	c.timer.Stop()
+	return c
+}
+
+// send makes one attempt, until ctx ends or the deadline passes.
+func (s *sender) send(ctx context.Context, deadline time.Time, request *pb.SendRequest) (Reply, *failure) {
+	c, reused := s.idle.Get().(*call)
+	if !reused {
+		c = newCall()
+	}
+	c.request, c.deadline = request, deadline
 	lone, failed := s.offer(c)
 	if failed != nil {
 		failed.final = true
 		return Reply{}, failed
 	}
-	if !lone || !s.writeNow(c) {
+	if (s.resuming.Load() == 0 || c.size() > loneBytesMax) && !(lone && s.writeNow(c)) {
 		notify(s.wake)
+	}
+	var late <-chan time.Time
+	if _, limited := ctx.Deadline(); !limited {
+		c.timer.Reset(time.Until(deadline))
+		late = c.timer.C
 	}
 	select {
 	case <-c.done:
-		return c.reply, c.failed
+		s.resume(c)
+		reply, failed := c.reply, c.failed
+		c.timer.Stop()
+		*c = call{done: c.done, timer: c.timer}
+		s.idle.Put(c)
+		return reply, failed
+	case <-late:
+		return s.giveUp(endedIfPast(ctx, deadline), c)
 	case <-ctx.Done():
+		return s.giveUp(ctx, c)
 	}
-	if isSent := s.withdraw(ctx, c); isSent && ctx.Err() == context.DeadlineExceeded {
+}
+
+// giveUp returns the outcome of a call whose context has ended.
+func (s *sender) giveUp(ctx context.Context, c *call) (Reply, *failure) {
+	isSent := s.withdraw(ctx, c)
+	if s.resume(c); isSent && ctx.Err() == context.DeadlineExceeded {
 		select {
 		case <-c.done:
+			return c.reply, c.failed
 		case <-time.After(answerGrace):
 		}
 	}
@@ -82,6 +120,19 @@ func (s *sender) send(ctx context.Context, request *pb.SendRequest) (Reply, *fai
 		return c.reply, c.failed
 	default:
 		return Reply{}, unknownOutcome(reasonOfEnd(ctx), "no answer: %w", ctx.Err())
+	}
+}
+
+// resume notes that a caller runs again. The last one wakes the writer for the queued calls. So do
+// some earlier ones, because each may compute for long before the next gets a CPU.
+func (s *sender) resume(c *call) {
+	if !c.resuming || s.resuming.Add(-1)%resumesPerWake != 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.queued) > 0 {
+		notify(s.wake)
 	}
 }
 
@@ -103,14 +154,14 @@ func (s *sender) offer(c *call) (lone bool, _ *failure) {
 			"this client holds %d messages (%d bytes) without an outcome, and cannot take %d more bytes", s.count, s.bytes, c.size())
 	}
 	s.count, s.bytes, s.queued = s.count+1, s.bytes+c.size(), append(s.queued, c)
-	return s.count == 1 && !s.batching && c.size() <= loneBytesMax, nil
+	return s.count == 1 && c.size() <= loneBytesMax, nil
 }
 
 // withdraw fails a call whose context has ended unless it was sent, and reports whether it was.
 func (s *sender) withdraw(ctx context.Context, c *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c.isSent {
+	if c.givenUp = true; c.isSent {
 		return true
 	}
 	if at := slices.Index(s.queued, c); at >= 0 {
@@ -127,7 +178,7 @@ func (s *sender) withdraw(ctx context.Context, c *call) bool {
 // settle gives a call its outcome. It needs s.mu.
 func (s *sender) settle(c *call, reply Reply, failed *failure) {
 	s.count, s.bytes, c.reply, c.failed = s.count-1, s.bytes-c.size(), reply, failed
-	close(c.done)
+	notify(c.done) // from here on, its caller may reuse c
 }
 
 func (s *sender) keepOpen(ctx context.Context) {
@@ -270,15 +321,18 @@ func (s *sender) answer(frame *pb.ResultFrame) *failure {
 			failed.final = failed.full() // repeats would take the room that is left for other targets
 		}
 	}
-	s.batching = len(frame.Id) > 1
+	if s.draining = s.draining || frame.Draining; s.draining || len(s.queued) > 0 {
+		notify(s.wake)
+	}
 	for at, id := range frame.Id {
 		if c := s.sent[id]; c != nil {
 			delete(s.sent, id)
+			if !c.givenUp {
+				c.resuming = true
+				s.resuming.Add(1)
+			}
 			s.settle(c, Reply{element(frame.Payload, at), int64(element(frame.Epoch, at))}, failures[at])
 		}
-	}
-	if s.draining = s.draining || frame.Draining; s.draining || len(s.queued) > 0 {
-		notify(s.wake)
 	}
 	return nil
 }
