@@ -50,10 +50,10 @@ def measure_moves(plan: Plan, report: Report) -> None:
     """(e): the pauses of moves and crashes."""
     with moves.moving_cluster() as cluster:
         graceful = uvloop.run(moves.graceful_pauses(cluster, 2 * plan.least_pauses))
-        report.figure("(e) pause of a graceful move", graceful)
-        for owner, leader in (("an owner", False), ("an owner that leads", True)):
-            crashes = moves.crash_pauses(cluster, plan.least_pauses, leader=leader)
-            report.figure(f"(e) kill -9 of {owner} to serving", crashes)
+    report.figure("(e) pause of a graceful move", graceful)
+    for owner, leader in (("an owner", False), ("an owner that leads", True)):
+        crashes = moves.crash_pauses(plan.least_pauses, leader=leader)
+        report.figure(f"(e) kill -9 of {owner} to serving", crashes)
 
 
 def measure_placement(plan: Plan, report: Report) -> None:

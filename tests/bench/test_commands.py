@@ -18,6 +18,7 @@ SMALL_PARTS = "messages tls go entries gateway store log entities tells host"  #
 # A module, its arguments, smaller values for its constants, and a word of its last figure.
 SHORT_RUNS = [
     ("against", f"HEAD HEAD --plain {BRIEFLY} --only {SMALL_PARTS}", "", "through the host"),
+    ("breadth.__main__", "--quick", "", " rows, 0 grow"),
     ("collection", "", "ENTITIES=1000, STORE_BYTES=1 << 20, COLLECTIONS=1", "1000 entities"),
     ("consumer_rate", "", "ROUNDS=1, RECORDS=dict(python=640, go=640)", "python:"),
     ("entities.__main__", "primary --seconds 0.1", "", "90 stores, 64 turns"),
@@ -61,6 +62,7 @@ RUN_BY = {
 # The programs of each benchmark, so that a missing program skips its test.
 NEEDS = {
     "against": "http-load",
+    "breadth.__main__": "nginx",
     "consumer_rate": "nats-server",
     "entities.__main__": "postgres",
     "feeds": "redis-server",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
@@ -17,6 +18,11 @@ def cpu_s(pids: Iterable[int]) -> float:
         with suppress(FileNotFoundError, ProcessLookupError):  # the thread has just ended
             used_ns += int(path.read_text().split()[0])
     return used_ns / 1e9
+
+
+def process_cpu_s(pid: int) -> float:
+    """Return the CPU time of a process with its ended threads, to the nanosecond."""
+    return time.clock_gettime(~pid << 3 | 2)  # the id that `clock_getcpuclockid` returns
 
 
 def cpu_with_ended_s(pids: Iterable[int]) -> float:

@@ -144,29 +144,38 @@ async def capacity_per_s(service: Service, work_s: float) -> float:
     return sum(call.outcome == ANSWERED for call in calls) / (time.monotonic() - began_s)
 
 
-async def run_case(service, work_s, load, per_s, *, is_feed) -> tuple[float, list[Call]]:
+async def run_case(service, work_s, load, per_s, *, is_feed, stretch) -> tuple[float, list[Call]]:
     """Return the answered share of the capacity, or of all calls below it, and those calls."""
-    calls = offered(work_s, load, per_s)
+    calls = offered(work_s, load, per_s, stretch=stretch)
     if is_feed:
         del calls[round(FEED_WORK_S * per_s) :]
     await service.play(calls)  # which raises if a record is never handled
     await service.play([Call(calls[-1].key, 0, WAIT_S, work_s)])  # late handlers end
     if is_feed and load > 1:
         return len(calls) / max(call.ended_s for call in calls) / per_s, calls
-    return answered_share(calls, load, per_s), calls
+    return answered_share(calls, load, per_s, stretch=stretch), calls
 
 
-async def run_kind(name, work_ms=WORK_MS, loads=LOADS, cure="cured", programs=TODAY):
-    """Print a line for each case, and return the loads with their answered shares."""
+async def run_kind(
+    name, work_ms=WORK_MS, loads=LOADS, cure="cured", programs=TODAY, *, is_busy=False
+):
+    """Print a line for each case, and return the loads with their answered shares.
+
+    If the machine `is_busy`, a call takes longer than its CPU time. The timeout and the phases then
+    grow by the same factor, so that as many calls fit into them as on a quiet machine.
+    """
     shares = []
     for each_ms in work_ms:
         # Each size gets a new cluster, because a queue remembers its last 256 handler times.
         async with KINDS[name](cure, programs) as service:
             await service.play([Call(KEYS[0], 0, WAIT_S, each_ms / 1000)])
             per_s = await capacity_per_s(service, each_ms / 1000)
+            stretch = max(1, 1000 / each_ms / per_s) if is_busy else 1
             for load in loads:
                 case = each_ms / 1000, load, per_s
-                share, calls = await run_case(service, *case, is_feed=name == "feed")
+                share, calls = await run_case(
+                    service, *case, is_feed=name == "feed", stretch=stretch
+                )
                 shares.append((load, share))
                 title = f"{name}, {each_ms} ms, {load} times {per_s:.0f}/s"
                 verdict = "ok    " if is_met(load, share) else "MISSED"
