@@ -22,7 +22,7 @@ BUILD_S = 300
 _SOURCES = ("*.md", "docs/**/*.*", "charts/*/README.md", "examples/*/README.md", "sdk/*/README.md")
 _RENAMED = {"README.md": "index.md", "docs/README.md": "contents.md"}
 _CODE_OR_LINK = re.compile(r"^```.*?^```$|\]\((?![a-z]+:)([^)#\s]+)", re.MULTILINE | re.DOTALL)
-_ENTRY = re.compile(r"\[([^]]+)\]\(([^)]+)\)")
+_ENTRY = re.compile(r"^\| \[([^]]+)\]\(([^)]+)\)", re.MULTILINE)
 
 
 def address(path: str) -> str:
@@ -32,18 +32,15 @@ def address(path: str) -> str:
     return f"source/{path}.txt"  # so that a browser shows the file instead of downloading it
 
 
-def navigation(contents: str) -> list[dict[str, list[dict[str, str]]]]:
-    """Return the navigation: a section for each heading of the table of contents."""
-    sections = (part.partition("\n") for part in contents.split("\n## ")[1:])
-    return [
-        {
-            topic: [
-                {title: address(posixpath.normpath(f"docs/{path}"))}
-                for title, path in _ENTRY.findall(pages)
-            ]
-        }
-        for topic, _, pages in sections
+def navigation(contents: str, heading: str = "##") -> list[dict[str, object]]:
+    """Return the navigation: the pages in tables, then a nested section for each heading."""
+    pages, *parts = contents.split(f"\n{heading} ")
+    entries: list[dict[str, object]] = [
+        {title: address(posixpath.normpath(f"docs/{path}"))}
+        for title, path in _ENTRY.findall(pages)
     ]
+    sections = (part.partition("\n") for part in parts)
+    return entries + [{topic: navigation(text, f"{heading}#")} for topic, _, text in sections]
 
 
 def site_page(path: str, linked: set[str]) -> str:

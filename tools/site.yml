@@ -5,7 +5,7 @@ use_directory_urls: false
 extra_css: [site.css]
 theme:
   font: false
-  features: [navigation.footer, content.code.copy, search.highlight]
+  features: [navigation.sections, navigation.footer, content.code.copy, search.highlight]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}

@@ -1,4 +1,4 @@
-"""Every file and name that ARCHITECTURE.md and its further pages mention exists."""
+"""Every file and name that ARCHITECTURE.md and the internal pages mention exists."""
 
 from __future__ import annotations
 
@@ -10,13 +10,15 @@ from functools import cache
 
 import pytest
 
-from tests.manual.pages import CODE_PAGES, ROOT, words
+from tests.manual.pages import CODE_PAGES, DOCS, ROOT, words
 from tests.support.layout import SOURCE_FOLDERS
 
 _PATH = re.compile(r"([\w.-]*/[\w./-]*|\w+\.(?:py|toml))(?::([\w.]+))?")
 _MODULE = re.compile(r"parti\w*(\.\w+)*")
 _NAME = re.compile(r"[A-Za-z_][\w.]*")
 _NOT_DEFINITIONS = {"sidecar.env", "on_assigned", "on_revoked"}  # a CRD field, and arguments
+_SOURCE_PATH = re.compile(r"\S+\.py(:\S+)?|(tests|tools|parti_\w+)/\S*")
+_EXAMPLE_FILES = {"shop_v1.py"}  # of an application
 
 
 @cache
@@ -84,6 +86,15 @@ def test_every_file_and_name_of_the_page_exists() -> None:
     mentioned = {word for page in CODE_PAGES for word in words(page)}
     assert any(".py:" in word for word in mentioned)
     assert sorted(filter(None, map(complaint, mentioned))) == []
+
+
+@pytest.mark.slow
+def test_every_source_file_and_definition_of_an_internal_page_exists() -> None:
+    """Only paths count here, because these pages also name SQL columns, conditions and programs."""
+    mentioned = {word for page in DOCS.glob("internals/**/*.md") for word in words(page)}
+    paths = set(filter(_SOURCE_PATH.fullmatch, mentioned - _EXAMPLE_FILES))
+    assert any(".py:" in path for path in paths)
+    assert sorted(filter(None, map(complaint, paths))) == []
 
 
 @pytest.mark.slow

@@ -50,7 +50,7 @@ RUN: dict[str, dict[str, str]] = {
     "docs/build/entities/versions.md": dict.fromkeys(
         ("python", "console"), "manual/test_entity_pages.py"
     ),
-    "docs/reference/entity-host.md": dict.fromkeys(
+    "docs/sdk-authors/host-protocol.md": dict.fromkeys(
         ("python", "console", "json"), "parti_host/test_pages.py"
     ),
     "docs/build/entities/recipes.md": dict.fromkeys(
@@ -112,7 +112,7 @@ RUN: dict[str, dict[str, str]] = {
     "docs/run/maintenance.md": {"sh": "kube/scenarios/test_watch_nodes.py"},
     "docs/run/platforms.md": {"yaml": "manual/test_platforms_page.py"},
     "docs/run/moves.md": {"python": "parti/test_warm.py", "console": "manual/test_moves_page.py"},
-    "docs/reference/protocol.md": {"sh": "manual/test_protocol_page.py"},
+    "docs/sdk-authors/protocol.md": {"sh": "manual/test_protocol_page.py"},
     "docs/internals/releasing.md": {"sh": "kube/rehearsal/fork.py"},
     "docs/runbooks.md": {"sh": _HERE},
     "docs/build/workers.md": {"python": _HERE, "console": _HERE},

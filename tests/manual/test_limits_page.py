@@ -10,6 +10,7 @@ import pytest
 from parti import _limits as sdk
 from parti.entities import _limits as entities
 from parti_common.formats import chains, items
+from parti_common.formats.nesting import NESTING_LEVELS_MAX
 from parti_common.net import grpc_transport
 from parti_gateway import limits as gateway
 from parti_host import limits as host
@@ -17,6 +18,7 @@ from parti_kv import limits as kv
 from parti_server.http import events, request_reader, server
 from parti_shard import limits as shard
 from parti_shard.messages.context import LIMITS
+from parti_shard.owner.attached_worker import CREDITS_DIVISOR
 from parti_shard.protocol.kv_frames import COMMAND_BYTES_MAX
 from parti_sidecar.app_api import worker_service
 from parti_sidecar.config.settings import PAYLOAD_BYTES_LIMIT
@@ -62,6 +64,7 @@ EQUAL = {
     "shortest TTL": (sdk.KV_SESSION_TTL_MS_MIN, kv.SESSION_TTL_MS_MIN),
     "longest TTL": (sdk.KV_SESSION_TTL_MS_MAX, kv.SESSION_TTL_MS_MAX),
     "depth": (requests.DEPTH_MAX, entities.DEPTH_MAX + 1),
+    "divided credits": (entities.DIVIDED_CREDITS, entities.CREDITS // CREDITS_DIVISOR),
 }
 # In each row, every amount must fit into the next.
 ASCENDING = {
@@ -180,6 +183,7 @@ COPIES = [
     (GO_WORKER, "itemNameBytesMax", items.NAME_BYTES_MAX),
     (GO_WORKER, "itemWeightMax", items.WEIGHT_MAX),
     (GO_WORKER, "itemValueBytesMax", items.VALUE_BYTES_MAX),
+    (GO_WORKER, "itemLevelsMax", NESTING_LEVELS_MAX),
     (GO_WORKER, "itemsPerBatch", items.BATCH_ITEMS),
 ]
 
@@ -203,5 +207,5 @@ def test_the_page_names_the_limits_that_only_typescript_and_go_have() -> None:
     depth, requests_max = constant(GO, "depthMax"), constant(GO, "connectionsMax")
     assert f"DEPTH_MAX = {depth};" in (ROOT / "sdk" / TYPESCRIPT / "values.ts").read_text()
     assert constant(TYPESCRIPT, "CONNECTIONS_MAX") == requests_max
-    assert f"nested {depth} levels" in page
+    assert depth == NESTING_LEVELS_MAX
     assert f"runs {requests_max:,} requests" in page

@@ -1,4 +1,4 @@
-"""What docs/reference/protocol.md promises to clients in other languages."""
+"""What docs/sdk-authors/protocol.md promises to clients in other languages."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.bench.batching import echoing, send
 from tests.manual.pages import command_lines, fenced
 from tests.support import go_client
 
-PAGE = (go_client.ROOT / "docs" / "reference/protocol.md").read_text()
+PAGE = (go_client.ROOT / "docs" / "sdk-authors/protocol.md").read_text()
 
 
 def test_options_and_commands_are_those_in_use() -> None:

@@ -18,7 +18,8 @@ from tests.programs import program
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 WAIT_MS = 90_000
 ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
-SECTIONS = ["Start", "Build", "Run", "On call", "Reference", "Internals", "Examples"]
+AUDIENCES = ["For users", "For SDK authors", "For contributors"]
+USERS_SECTIONS = ["Start", "Build", "Run", "On call", "Reference", "Examples", "Appendix"]
 FIRST_RESULTS = {
     "backup": "backups",
     "Istio": "platforms",
@@ -69,8 +70,10 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
 
     await page.goto("index.html")
     assert await page.locator("article img").first.evaluate("image => image.naturalWidth")
-    sections = page.locator(".md-nav--primary > ul > .md-nav__item--nested > .md-nav__link")
-    await expect(sections).to_have_text(SECTIONS)
+    audiences = page.locator(".md-nav--primary > ul > .md-nav__item--nested")
+    await expect(audiences.locator("> .md-nav__link")).to_have_text(AUDIENCES)
+    sections = audiences.first.locator(".md-nav__item--nested > .md-nav__link")
+    await expect(sections).to_have_text(USERS_SECTIONS)
     await page.get_by_role("button", name="Search").first.click()
     search = page.get_by_placeholder("Search")
     for word, name in FIRST_RESULTS.items():
@@ -90,7 +93,7 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
     sidebar = page.locator(".md-nav--primary")
     await expect(sidebar.get_by_role("link", name="Runbooks")).to_be_visible()
     await expect(sidebar.get_by_role("link", name="Python API")).to_be_hidden()
-    await sections.filter(has_text="Reference").click()
+    await sections.filter(has_text="Appendix").click()
     await sidebar.get_by_role("link", name="Python API").click()
     await expect(page.locator('.doc-function:has([id="parti.Client.send"])')).to_contain_text("key")
 

@@ -3,16 +3,20 @@ import { randomUUID } from "node:crypto";
 import { existsSync, mkdirSync } from "node:fs";
 import { createServer } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
-import { trace } from "@opentelemetry/api";
+import { context, propagation, trace } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http";
-import { BatchSpanProcessor, NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import { BatchSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import * as Sentry from "@sentry/node";
 import { call, entity, EntityError, intercepted, remote, serve } from "parti";
 import { reportErrors } from "./report-errors.mjs";
 import { traceHeaders, traceMethods } from "./trace-methods.mjs";
 
-const spanProcessors = [new BatchSpanProcessor(new OTLPTraceExporter())];
-new NodeTracerProvider({ spanProcessors }).register();
+const spanProcessors = [new BatchSpanProcessor({ exporter: new OTLPTraceExporter() })];
+context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+propagation.setGlobalPropagator(new W3CTraceContextPropagator());
+trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors }));
 
 /** Throws once for each key, and notes that in the key's folder. */
 async function fail({ key, signal }: { key: string; signal: AbortSignal }): Promise<void> {
