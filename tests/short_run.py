@@ -1,6 +1,6 @@
 """The pytest plugin that chooses the tests of `.ci/run`. `.ci/full` runs the others.
 
-It omits each group below, unless one of the group's folders has changed since the last release.
+It omits each group below, unless one of the group's folders has changed since `LAST_PASSED`.
 It always runs a test file that has changed itself. Of a slow random test, it runs every third
 seed. `python -m tests.short_run` installs the programs of the chosen tests.
 """
@@ -18,8 +18,12 @@ import pytest
 from tests.mutants.mutant import Mutant
 from tests.mutants.table import MUTANTS
 from tests.programs import PROGRAMS, install
-from tests.released.programs import LAST_RELEASE, missing_history
+from tests.released.programs import missing_history
 from tests.support.layout import ROOT
+
+# A commit at which every test that `.ci/run` chose from the groups has passed. Advance it when the
+# changes since then make the run too long.
+LAST_PASSED: Final = "5c8a3168d327061a6bfe6b6c21d48572d65c102c"
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +46,9 @@ GROUPS: Final = {
         (
             "process/watching/test_incidents.py",
             "process/watching/test_page.py",
+            "process/watching/test_page_faults.py",
+            "process/watching/test_page_lookup.py",
+            "process/watching/test_page_use.py",
             "process/watching/test_users_text.py",
             "process/features/test_entity_host.py",
         ),
@@ -99,8 +106,12 @@ GROUPS: Final = {
         ("parti_gateway/test_beside_nginx.py",), ("sidecar/parti_gateway/http/",)
     ),
     "real servers that work after their streams": Group(
-        ("parti_http1/test_real_servers.py",),
-        ("sidecar/parti_http1/", "sidecar/parti_gateway/http/", "sidecar/parti_gateway/owner/"),
+        ("parti_http1_client/test_real_servers.py",),
+        (
+            "sidecar/parti_http1_client/",
+            "sidecar/parti_gateway/http/",
+            "sidecar/parti_gateway/owner/",
+        ),
         ("sanic",),
     ),
     "conformance to the OpenAPI document": Group(
@@ -161,10 +172,9 @@ _ALL_SEEDS: Final = "tests/sim/test_sim.py"
 _KILLERS: Final = frozenset(test for mutant in MUTANTS for test in mutant.killers)
 
 
-def changed_files() -> list[str]:
-    """Return the files that differ from the last release, or all if the clone lacks it."""
-    release = LAST_RELEASE
-    command = ["ls-files"] if missing_history(release) else ["diff", "--name-only", release, "--"]
+def changed_files(commit: str = LAST_PASSED) -> list[str]:
+    """Return the files that differ from the commit, or all if the clone lacks it."""
+    command = ["ls-files"] if missing_history(commit) else ["diff", "--name-only", commit, "--"]
     return subprocess.check_output(["git", *command], cwd=ROOT, text=True, timeout=60).splitlines()
 
 
