@@ -1,16 +1,18 @@
 """A model of the reconciler's pass: plan from the cache, plan live, act, write the status.
 
-Time can advance between any two steps, observations can be stale, and the operator can crash before
-or after each action.
+Time can advance between any two steps, observations can be stale, sidecars can reply too late, and
+the operator can crash before or after each action.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
+from parti_operator import names
 from parti_operator.plan import Plan, plan
 from tests.parti_operator.plan.model_cluster import RefusedError
 from tests.parti_operator.plan.model_harness import ForbiddenError, Harness
+from tests.parti_operator.plan.model_kubernetes import Replies
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +23,7 @@ class Pass:
     replies_age: int = 0  # age of the sidecars' replies, in ticks
     ticks_between: int = 0  # ticks that elapse between two steps
     crash_after: int | None = None  # number of actions before a crash; None: no crash
+    late: frozenset[int] = frozenset()  # ordinals of running sidecars that miss the deadline
 
 
 UNDISTURBED = Pass()
@@ -35,6 +38,7 @@ def run(harness: Harness, how: Pass = UNDISTURBED) -> Plan:
         objects = harness.objects()
     if not how.replies_age:
         replies = harness.replies()
+    replies = _in_time(replies, how.late)
     made = plan(harness.observe(objects, replies, live=False), harness.now_ms)
     if any(action.destructive for action in made.actions):
         raise ForbiddenError("a destructive action was planned from the cache")
@@ -44,7 +48,7 @@ def run(harness: Harness, how: Pass = UNDISTURBED) -> Plan:
         known = {(pod.name, pod.uid) for pod in objects.pods}
         asked = {(pod.name, pod.uid) for pod in answering}
         same = {name for name, uid in known & asked}
-        live = type(replies)({n: s for n, s in replies.sidecars.items() if n in same}, replies.view)
+        live = Replies({n: s for n, s in replies.sidecars.items() if n in same}, replies.view)
         made = plan(harness.observe(objects, live, live=True), harness.now_ms)
     for done, action in enumerate(made.actions):
         if how.crash_after is not None and done >= how.crash_after:
@@ -63,6 +67,14 @@ def run(harness: Harness, how: Pass = UNDISTURBED) -> Plan:
     except RefusedError as refusal:
         harness.log.append(f"  status: {refusal}")
     return made
+
+
+def _in_time(replies: Replies, late: frozenset[int]) -> Replies:
+    """Return the replies without the late ones. The view is part of the leader's reply."""
+    sidecars = {n: s for n, s in replies.sidecars.items() if names.ordinal(n) not in late}
+    missed = {s.member_id for n, s in replies.sidecars.items() if n not in sidecars}
+    has_view = replies.view is not None and replies.view.leader not in missed
+    return Replies(sidecars, replies.view if has_view else None)
 
 
 def _wait(harness: Harness, how: Pass) -> None:

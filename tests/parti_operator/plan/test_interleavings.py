@@ -204,6 +204,7 @@ PASSES = st.builds(
     replies_age=st.integers(0, 2),
     ticks_between=st.integers(0, 3),
     crash_after=st.none() | st.integers(0, 4),
+    late=st.frozensets(ORDINALS, max_size=2),
 )
 OPERATOR = PASSES.map(operate)
 USER_CHANGES = st.one_of(
@@ -393,3 +394,33 @@ def test_large_steps_are_safe_and_converge() -> None:
             raise
     if len(SEEDS) >= 40:
         assert min(seen["removals"], seen["batches"]) >= len(SEEDS) / 20, seen
+
+
+# --- a roll on overloaded nodes
+
+
+@pytest.mark.slow
+@pytest.mark.seeded
+@pytest.mark.timeout(600 + 3 * len(SEEDS))
+def test_late_replies_can_repeat_a_replacement_but_never_cost_the_quorum() -> None:
+    """A pod falls back if a new one is late meanwhile, so the roll must replace it again."""
+    repeats = 0
+    for seed in SEEDS:
+        chance = Random(seed)
+        harness = pickle.loads(_settled(chance.choice([3, 3, 5]), 3, 1))
+        harness.pause_ticks, harness.controller_lags = chance.choice([0, 3]), chance.random() < 0.5
+        share, created = chance.choice([0.05, 0.2, 0.4]), set()
+        harness.upgrade("s:2")
+        try:
+            for _ in range(120):
+                late = frozenset(o for o in harness.pods if chance.random() < share)
+                operate(Pass(late=late, ticks_between=chance.choice([0, 0, 1]))).move(harness)
+                created |= {pod.uid for pod in harness.pods.values()}
+                assert harness.cluster.has_majority()
+            settle(harness)
+            assert_as_wanted(harness)
+        except BaseException as error:
+            error.add_note("\n".join([*harness.log[-150:], f"PARTI_SEED={seed}"]))
+            raise
+        repeats += len(created) > 2 * len(harness.pods)
+    assert repeats or len(SEEDS) < 40
