@@ -29,6 +29,7 @@ _TYPES: Final = (
 TESTS: Final = (
     *("tests/surface", "tests/parti/test_callbacks.py", "tests/parti/entities/spellings"),
     "tests/parti_operator/kube/test_decoding.py",
+    "tests/released/test_spellings.py::test_every_value_that_0_8_has_written_is_read",
     *("tests/parti_common/test_garbage.py", "tests/parti/test_items.py"),
     *(f"tests/parti/entities/test_{name}.py" for name in _TYPES),
 )

@@ -88,6 +88,27 @@ def is_recursion(hint: Any) -> bool:
     return type(get_origin(hint) or hint) is _ALIAS and not AS_0_8.get()
 
 
+def has_backported_alias(hint: Any) -> bool:
+    """Return whether msgspec would meet an alias that is made by a call of `TypeAliasType`.
+
+    msgspec does not know that class of `typing_extensions`, so release 0.8 checked less. Since
+    Python 3.15 it is the class of the `type` statement, whose value a function evaluates.
+    """
+    pending, seen = [hint] if sys.version_info >= (3, 15) else [], set()
+    for one in pending:
+        pending += get_args(one)
+        if id(cls := get_origin(one) or one) in seen:
+            continue
+        seen.add(id(cls))
+        if _is_alias(cls):
+            if not inspect.isfunction(cls.evaluate_value):
+                return True
+            pending.append(cls.__value__)
+        elif isinstance(cls, type) and not hasattr(cls, "model_fields"):  # pydantic reads its own
+            pending += (*_bases(cls), *(written(cls) or {}).values())
+    return False
+
+
 def of_class(hint: Any) -> dict[str, Any]:
     """Return the annotations of a class and its bases, with the arguments of each filled in."""
     cls = get_origin(hint) or hint
