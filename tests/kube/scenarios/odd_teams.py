@@ -16,6 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from parti_common.formats.nesting import NESTING_LEVELS_MAX
 from parti_operator import names
 from parti_operator.kube import api
 from parti_operator.kube.decoding import DEPTH_MAX, VALUES_MAX
@@ -87,7 +88,9 @@ def empties(count: int) -> str:
 
 def deep_items(depth, team):
     cluster(team, items=items(1), text=lists(depth))
-    return served() if depth < DEPTH_MAX else told("spec.items: is nested more than 1,000 levels")
+    if depth >= DEPTH_MAX:
+        return told("spec.items: is nested more than 1,000 levels")
+    return served() if depth < NESTING_LEVELS_MAX else told("the limit is 200 levels")
 
 
 def deep_template(depth, team):
@@ -254,6 +257,7 @@ def repeated_ca():
 
 ODD_NAMES = (f"../../{OTHER}/secrets/{PRIVATE}", "..", "a?watch=true", "%2e%2e%2fa", "a" * 100_000)
 CASES = {
+    "items 199 deep": partial(deep_items, 199),  # with the object around them, the limit
     "items 900 deep": partial(deep_items, 900),
     "items 1,100 deep": partial(deep_items, 1_100),
     "items 9,900 deep": partial(deep_items, 9_900),
