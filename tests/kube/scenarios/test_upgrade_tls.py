@@ -48,10 +48,14 @@ def test_the_upgrade_fails_no_message_and_changes_no_name(fleet, images):
 
 
 def test_common_labels_replace_no_pod_of_an_upgraded_cluster(fleet):
+    """The ConfigMap with the last release's settings is no longer written, so it gets none."""
     _, harness = fleet
-    before, unlabelled = harness.processes(), f"--selector=parti.dev/cluster={NAME},!team"
+    before, selector = harness.processes(), f"--selector=parti.dev/cluster={NAME},!team"
+
+    def unlabelled():
+        return harness.kubectl("get", KINDS.replace("pod,", ""), selector, "--output=name").split()
+
     with harness.scenario("common labels after the upgrade", graceful=True):
         harness.change(commonMetadata={"labels": {"team": "shop"}})
-        kinds = KINDS.replace("pod,", "")
-        harness.wait("the labels", lambda: not harness.kubectl.items(kinds, unlabelled))
+        harness.wait("the labels", lambda: unlabelled() == [f"configmap/{NAME}-sidecar"])
     assert harness.processes() == before
