@@ -23,7 +23,7 @@ from tests.support.layout import ROOT
 
 # A commit at which every test that `.ci/run` chose from the groups has passed. Advance it when the
 # changes since then make the run too long.
-LAST_PASSED: Final = "5c8a3168d327061a6bfe6b6c21d48572d65c102c"
+LAST_PASSED: Final = "65627daf6e6066a524f50adfed5e0890ecda1169"
 
 
 @dataclass(frozen=True, slots=True)
