@@ -409,13 +409,16 @@ def test_late_replies_can_repeat_a_replacement_but_never_cost_the_quorum() -> No
         chance = Random(seed)
         harness = pickle.loads(_settled(chance.choice([3, 3, 5]), 3, 1))
         harness.pause_ticks, harness.controller_lags = chance.choice([0, 3]), chance.random() < 0.5
-        share, created = chance.choice([0.05, 0.2, 0.4]), set()
+        share, created = chance.choice([0.05, 0.2, 0.4]), {p.uid for p in harness.pods.values()}
         harness.upgrade("s:2")
         try:
             for _ in range(120):
                 late = frozenset(o for o in harness.pods if chance.random() < share)
                 operate(Pass(late=late, ticks_between=chance.choice([0, 0, 1]))).move(harness)
-                created |= {pod.uid for pod in harness.pods.values()}
+                for pod in harness.pods.values():
+                    if pod.uid not in created:  # it also starts slowly
+                        created.add(pod.uid)
+                        pod.down = chance.randint(0, 15)
                 assert harness.cluster.has_majority()
             settle(harness)
             assert_as_wanted(harness)
