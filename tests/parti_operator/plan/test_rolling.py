@@ -182,12 +182,12 @@ def test_half_of_the_voters_is_no_quorum() -> None:
 
 
 def test_a_voter_whose_sidecar_is_silent_does_not_count() -> None:
-    """orders-1 has just died; the leader does not know it yet."""
+    """orders-1 has just died; the leader does not know it yet. It is old, so no hold awaits it."""
     members = [member(0), member(1), member(2, ready=False, partitions_owned=0)]
     pods = {2: pod(2, revision=OLD, ready=False)}
-    assert roll([2], members, at=2, pods=pods).replace == DeletePod("orders-2", "pod-2")
+    assert roll([1, 2], members, at=2, pods=pods).replace == DeletePod("orders-2", "pod-2")
     answers = {f"orders-{ordinal}": sidecar(ordinal) for ordinal in (0, 2)}
-    assert roll([2], members, at=2, pods=pods, sidecars=answers).replace is None
+    assert roll([1, 2], members, at=2, pods=pods, sidecars=answers).replace is None
 
 
 def test_a_newer_revision_replaces_a_pod_that_the_previous_one_broke() -> None:
