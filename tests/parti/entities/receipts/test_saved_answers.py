@@ -130,13 +130,14 @@ async def test_a_row_that_was_cached_before_a_restore_is_not_used_after_it(monke
     monkeypatch.setattr(limits, "RECEIPT_CACHE_BYTES_MAX", 600)
     store = MemoryStore()
     async with Sandbox(Till, store=store, partitions=1) as box:
-        await sale(box.client, "1")
+        first = await sale(box.client, "1")
         await box.sidecar.revoke(0)
-        store._database.executescript("DELETE FROM parti_receipt; DELETE FROM parti_entity")
+        for table in ("parti_receipt", "parti_call", "parti_entity"):
+            store._database.executescript(f"DELETE FROM {table}")
         async with Sandbox(Till, store=store, partitions=1) as other:
             second = await sale(other.client, "1")
         await box.sidecar.assign(0)
-        assert await sale(box.client, "1") == second
+        assert await sale(box.client, "1") == second != first
 
 
 @pytest.mark.parametrize("method", METHODS)
