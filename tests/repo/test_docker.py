@@ -160,7 +160,8 @@ def test_only_a_change_of_the_sidecars_sources_compiles_again(docker, clone):
     changed = build_after_changing("README.md", "operator/parti_operator/names.py")
     assert "libraries" not in changed
     assert docker.run("images", "--quiet", image_name("sidecar", tag="compiled")) == sidecar
-    cached = "import os, parti_operator.names as m; print(m.CHANGED, os.path.exists(m.__cached__))"
+    cached = "import os, parti_operator.names as m; "
+    cached += "print(m.CHANGED, os.path.exists(m.__spec__.cached))"
     assert python_in("operator", cached) == "True True"
 
     assert "compiled 1 of 1 libraries" in build_after_changing("sidecar/parti_kv/store.py")

@@ -147,7 +147,7 @@ async def on_postgres(url: str) -> Add:
 
 
 def on_sqlite(path: str) -> Add:
-    database = sqlite3.connect(path, 100, isolation_level=None, check_same_thread=False)
+    database = sqlite3.connect(path, timeout=100, isolation_level=None, check_same_thread=False)
     database.executescript(f"PRAGMA synchronous = FULL; {TABLES}")
     thread, fence = ThreadPoolExecutor(1), FENCE.replace("$1, $2", "?, ?")
 

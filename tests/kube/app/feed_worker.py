@@ -59,7 +59,8 @@ def write(database, message):
 
 def main():
     path = Path(sys.argv[1])
-    database = sqlite3.connect(path.with_name("records.db"), BUSY_TIMEOUT_S, isolation_level=None)
+    records = path.with_name("records.db")
+    database = sqlite3.connect(records, timeout=BUSY_TIMEOUT_S, isolation_level=None)
     database.execute("PRAGMA synchronous=OFF")
     database.executescript(SCHEMA)
     with path.open("a", buffering=1) as file:
