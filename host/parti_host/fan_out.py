@@ -14,6 +14,8 @@ from collections.abc import Callable, Coroutine, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from parti_common.shared_tasks import shared_result
+
 # Runs the method. It gets the names of the subscriptions that wait for it, which keep changing.
 Start = Callable[[Sequence[bytes]], Coroutine[Any, Any, bytes]]
 
@@ -46,7 +48,7 @@ class Group:
             self.latest = run
         run.waiting.append(name)
         try:
-            return await asyncio.shield(run.task)
+            return await shared_result(run.task)
         finally:
             run.waiting.remove(name)
             if not (run.waiting or run.has_answer):

@@ -184,6 +184,23 @@ def test_only_a_subscription_may_be_listed(methods):
         read_manifest(json.dumps({"protocol": 1, "kinds": kinds}).encode())
 
 
+async def test_a_run_that_fails_after_a_viewer_has_left_logs_nothing(caplog):
+    async def fail(_waiting):
+        await may_fail.wait()
+        raise LookupError
+
+    may_fail = asyncio.Event()
+    with FanOut().joined("key") as group:
+        leaving, staying = (asyncio.create_task(group.answer(0, b"", fail)) for _ in range(2))
+        await asyncio.sleep(0)
+        leaving.cancel()
+        await asyncio.wait({leaving})
+        may_fail.set()
+        with pytest.raises(LookupError):
+            await staying
+    assert not caplog.records
+
+
 async def test_a_failed_run_leaves_no_reference_cycle():
     async def fail(_waiting):
         raise LookupError

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final
 
 from parti_common.net.addresses import split_address
+from parti_common.shared_tasks import shared_result
 from parti_common.streams.errors import BadFrameError
 from parti_common.streams.sockets import dial
 from parti_proto import peer_pb2
@@ -73,7 +74,7 @@ class Relay:
     async def _dial(self, target: MemberId, pipe: Pipe, *, to_gateway: bool) -> None:
         """Connect the pipe to one of the target's ports. Raises PartiError."""
         try:
-            address, reply = await asyncio.shield(self._answer_of(target))
+            address, reply = await shared_result(self._answer_of(target))
             host, port = split_address(address)
             if to_gateway and not reply.gateway_port:
                 refuse(Reason.INVALID_ARGUMENT, "it has no gateway")

@@ -16,7 +16,7 @@ from parti_common.net.credentials import load_credentials
 from parti_common.net.grpc_transport import Purpose, open_channel
 from parti_proto import app_pb2, peer_pb2, peer_pb2_grpc
 from parti_shard import detours
-from parti_shard.errors import PartiError, Reason
+from parti_shard.errors import PartiError, Reason, refuse
 from parti_shard.ids import MemberId
 from parti_sidecar.config.connections import Connections
 from parti_sidecar.peer_api import detour_driver, entrances, forward_link, raft_link, relay
@@ -152,6 +152,25 @@ async def test_a_relay_dials_no_address_at_which_the_target_has_not_answered():
         failure = await ends_with(await rig.tunnel())
         assert "cannot reach member 0000000000000002" in failure.message
         assert rig.at_gateway.empty()
+
+
+async def test_a_handshake_that_fails_after_a_caller_has_left_logs_no_error(monkeypatch, caplog):
+    async def fail(*_):
+        await may_fail.wait()
+        refuse(Reason.CONNECTION_LOST, "no answer")
+
+    may_fail = asyncio.Event()
+    async with started() as rig:
+        monkeypatch.setattr(rig.relay.locator, "ask_directly", fail)
+        dial = relay.Relay(rig.relay, 2)._dial
+        leaving, staying = (asyncio.create_task(dial(TARGET, None, to_gateway=True)) for _ in "ab")
+        await asyncio.sleep(0)
+        leaving.cancel()
+        await asyncio.wait({leaving})
+        may_fail.set()
+        with pytest.raises(PartiError, match=r"cannot reach member .* no answer"):
+            await staying
+        assert not [record for record in caplog.records if record.name == "asyncio"]
 
 
 async def test_a_tunnel_beyond_the_limit_is_refused_until_another_ends():
