@@ -9,6 +9,7 @@ import asyncio
 import random
 import sys
 import time
+import urllib.error
 import urllib.request
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -220,7 +221,7 @@ class Throttled(Harness):
         while True:
             await asyncio.sleep(PROBE_EVERY_S)
             with suppress(OSError):
-                (await asyncio.to_thread(urllib.request.urlopen, url, timeout=TIMEOUT_S)).close()
+                await asyncio.to_thread(_request, url)
 
     async def _until_calm(self, since: float) -> None:
         phase = self._phase
@@ -283,3 +284,11 @@ async def throttled_cluster(
         except BaseException as error:
             error.add_note(cluster.logs())
             raise
+
+
+def _request(url: str) -> None:
+    """Send a request and close its response, whatever the status."""
+    try:
+        urllib.request.urlopen(url, timeout=TIMEOUT_S).close()
+    except urllib.error.HTTPError as error:
+        error.close()
