@@ -59,6 +59,7 @@ async def run(folder: Path, name: str, per_s: float, partitions: int) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, ended.set)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})  # the pod starts it blocked
     async with Sender(name, os.environ.get("PARTI_ADDRESS", "127.0.0.1:5100")) as sender:
         with (folder / f"{name}{SENT_SUFFIX}").open("wb") as file:
             notes = Notes(file, sender)

@@ -10,6 +10,8 @@ PARTITIONS = 64
 PER_S = 20  # messages a second from each pod
 COOLDOWN = "2s"  # the default 10 s would delay balancing after each new pod
 FOLDER = "/notes"
+# A container's first process would otherwise lose a SIGTERM that arrives during its imports.
+_WITH_SIGTERM_BLOCKED = ("env", "--block-signal=TERM")
 WORKER, LOAD, SIDECAR = "worker", "load", "parti-sidecar"
 _CLAIM = "notes"
 
@@ -35,7 +37,7 @@ def parti_cluster(image: str, spec: Mapping[str, Any]) -> Document:
     pod = {
         "containers": [
             _container(WORKER, image, ["tests.kube.app.worker", FOLDER]),
-            _container(LOAD, image, load),
+            _container(LOAD, image, load) | {"command": [*_WITH_SIGTERM_BLOCKED, "python", "-m"]},
         ],
         "volumes": [{"name": _CLAIM, "persistentVolumeClaim": {"claimName": _CLAIM}}],
     }
