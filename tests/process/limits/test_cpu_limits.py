@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import subprocess
 import sys
 
@@ -10,7 +11,7 @@ import pytest
 
 from parti_cli.dev.launching import import_path_environment
 from parti_operator.admin_messages import sidecar_seen
-from tests.process.limits.cpu_groups import cpu_root
+from tests.process.limits.cpu_groups import cpu_root, set_limit
 from tests.process.limits.throttled import Limits, throttled_cluster
 from tests.released.programs import TODAY
 from tests.support.layout import ROOT
@@ -62,11 +63,11 @@ async def test_a_starved_member_names_the_shortage_until_it_ends(tmp_path):
     async with throttled_cluster(tmp_path, 3) as cluster:
         await cluster.cold_start()
         # At 50m, the loop may never wait for more than one period, which is below `CPU_LAG_MS`.
-        cluster.limit(Limits(each=25))
+        set_limit(cluster.group / "m2", 25)
         load = asyncio.create_task(cluster.capacity(seconds=600))
         try:
             await cluster.wait_log("m2", "lacks CPU", "spec.sidecar.resources")
-            await eventually(lambda: is_named(cluster), "`parti members` names it at all members")
+            await eventually(lambda: is_named(cluster), "`parti members` at m1 names it")
             assert sidecar_seen(await cluster.status("m2")).lacks_cpu
         finally:
             load.cancel()
@@ -79,10 +80,10 @@ async def test_a_starved_member_names_the_shortage_until_it_ends(tmp_path):
 
 
 async def is_named(cluster):
-    at = f"--addr={cluster.cluster.addresses('m2').admin}"
+    at = f"--addr={cluster.cluster.addresses('m1').admin}"
     command = [*TODAY.cli, "members", at, f"--tls-dir={cluster.cluster.files.certificates}"]
     done = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
-    return "m1, m2, m3: the sidecar lacks CPU" in done.stdout + done.stderr
+    return re.search(r"m2(, m3)?: the sidecar lacks CPU", done.stdout + done.stderr)
 
 
 def test_the_benchmark_prints_its_table():

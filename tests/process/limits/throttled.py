@@ -99,6 +99,9 @@ class Throttled(Harness):
     async def table(self, member: str) -> list[app_pb2.PartitionState]:
         return await _patiently(super().table, member)
 
+    async def status(self, member: str) -> admin_pb2.Status:
+        return await _patiently(super().status, member)
+
     async def member_list(self, asked: str) -> list[admin_pb2.Member]:
         return await _patiently(super().member_list, asked)
 
