@@ -58,6 +58,8 @@ def ddtrace(collector_url: str) -> Tracer:
         "DD_TRACE_REMOVE_INTEGRATION_SERVICE_NAMES_ENABLED": "true",
         "DD_INSTRUMENTATION_TELEMETRY_ENABLED": "false",
         "DD_REMOTE_CONFIGURATION_ENABLED": "false",
+        # It prints its settings in each process, and tests compare the commands' standard error.
+        "DD_TRACE_STARTUP_LOGS": "false",
         # It reloads all modules if gevent is installed, which breaks asyncio in any program.
         "DD_UNLOAD_MODULES_FROM_SITECUSTOMIZE": "false",
     }
