@@ -23,7 +23,7 @@ from tests.support.layout import ROOT
 
 # A commit at which every test that `.ci/run` chose from the groups has passed. Advance it when the
 # changes since then make the run too long.
-LAST_PASSED: Final = "65627daf6e6066a524f50adfed5e0890ecda1169"
+LAST_PASSED: Final = "b33119924eda9b9f54121345b2962b2fde5150ed"
 
 
 @dataclass(frozen=True, slots=True)
