@@ -1,8 +1,8 @@
 """Restart a local cluster's workers when their source changes: `parti dev up --reload`.
 
-`python -m parti_cli.reloader DIR` polls for as long as the state file names this process. It
-watches the Python files below the workers' folder and the files named in their command, and skips
-hidden folders, installed packages and caches.
+`python -m parti_cli.reloader DIR STARTED_NS` polls for as long as the state file names this
+process. It watches the Python files below the workers' folder and the files named in their command,
+and skips hidden folders, installed packages and caches.
 
 A command may also name a file that the worker writes, such as its log. Such a file shows itself by
 changing soon after each restart that it caused, and is then no longer watched.
@@ -46,6 +46,19 @@ def scan(folder: Path, command: Sequence[str]) -> Snapshot:
     return seen
 
 
+def first_scan(folder: Path, command: Sequence[str], started_ns: int) -> Snapshot:
+    """Scan without the code that was edited since `started_ns`, so that it counts as changed.
+
+    The workers start at that time, and may have read such a file before this process was running.
+    """
+    seen, now_ns = scan(folder, command), time.time_ns()
+    return {
+        path: (modified_ns, size)
+        for path, (modified_ns, size) in seen.items()
+        if not (started_ns <= modified_ns <= now_ns and _is_code(path))
+    }
+
+
 def changed(before: Snapshot, now: Snapshot) -> list[str]:
     """Return the paths that were added, removed or modified."""
     return sorted(path for path in before.keys() | now.keys() if before.get(path) != now.get(path))
@@ -62,12 +75,15 @@ class Outputs:
     def restarted(self, because_of: Sequence[str], began_s: float, ended_s: float) -> list[str]:
         """Record a restart and its causes; return the files that are now known to be outputs."""
         before = self._in_a_row if began_s - self._restarted_s <= _SOON_S else {}
-        data = (x for x in because_of if Path(x).suffix not in _SOURCE_SUFFIXES)
-        self._in_a_row = {x: before.get(x, 0) + 1 for x in data if not os.access(x, os.X_OK)}
+        self._in_a_row = {x: before.get(x, 0) + 1 for x in because_of if not _is_code(x)}
         self._restarted_s = ended_s
         found = [x for x, count in self._in_a_row.items() if count >= _RESTARTS_IN_A_ROW_MAX]
         self.known.update(found)
         return found
+
+
+def _is_code(path: str) -> bool:
+    return Path(path).suffix in _SOURCE_SUFFIXES or os.access(path, os.X_OK)
 
 
 def _python_files(folder: Path) -> Iterator[Path]:
@@ -87,7 +103,7 @@ def main() -> None:
     with cluster.files.locked():  # the parent holds the lock until it has recorded this process
         state = cluster.files.load()
     folder = Path(state.worker_directory)
-    seen = scan(folder, state.worker_command)
+    seen = first_scan(folder, state.worker_command, int(sys.argv[2]))
     outputs = Outputs()
     while _is_current_reloader(cluster):
         began = time.monotonic()

@@ -128,10 +128,11 @@ class DevCluster:
             state.worker_directory = str(current_folder())
             self.files.save(state)
         try:
+            started_ns = time.time_ns()
             self._start_members(members, deadline)
             if reload:
                 with self._changing() as state:
-                    state.reloader = launching.start_reloader(self.files)
+                    state.reloader = launching.start_reloader(self.files, started_ns)
         except BaseException:
             self.close()
             raise
@@ -463,6 +464,7 @@ class DevCluster:
             # End an exited worker's children now, because they cannot be found once it is replaced.
             if not runs(member.worker):
                 end_orphans(self.files, member, deadline)
+        started_ns = time.time_ns()
         with self._changing() as state:
             for name in names:
                 member = state.members[name]
@@ -472,7 +474,7 @@ class DevCluster:
                     member.host = entity_host.start_host(self.files, state, member)
             # Restart the reloader if it has exited, as after a reboot or a move of the directory.
             if state.reloader is not None and not runs(state.reloader):
-                state.reloader = launching.start_reloader(self.files)
+                state.reloader = launching.start_reloader(self.files, started_ns)
 
     def _is_ready(self, name: str) -> bool:
         member = self.member(name)

@@ -149,10 +149,10 @@ def start_worker(files: ClusterFiles, state: ClusterState, member: MemberState) 
         raise DevClusterError(f"cannot run {program}: {error.strerror}", hint=hint) from error
 
 
-def start_reloader(files: ClusterFiles) -> Process:
-    """Start the process that restarts the workers when their source files change."""
+def start_reloader(files: ClusterFiles, started_ns: int) -> Process:
+    """Start the process that restarts the workers if their source changes after `started_ns`."""
     return spawn(
-        (*OWN_PROGRAM, "parti_cli.reloader", str(files.directory)),
+        (*OWN_PROGRAM, "parti_cli.reloader", str(files.directory), str(started_ns)),
         log=files.reload_log,
         environment=os.environ,  # restarted workers inherit the same environment
     )
