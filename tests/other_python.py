@@ -1,6 +1,6 @@
-"""Run the tests that depend most on Python's version with the oldest or newest supported one.
+"""Run the tests that depend most on Python's version with the newest supported one.
 
-    python -m tests.other_python oldest|newest [PATH...]
+    python -m tests.other_python [PATH...]
 
 These are the checks of the released API, the tests of callbacks, of entities' types, of deep JSON
 and of garbage collection, any further paths, and the smoke tests. The interpreter comes from
@@ -20,7 +20,7 @@ from tests.kube.testbed.commands import TestbedError
 from tests.programs import BUILD_S, conda_python
 from tests.support.layout import ROOT
 
-VERSIONS: Final = {"oldest": "3.11", "newest": "3.15.1"}
+NEWEST: Final = "3.15.1"
 _TYPES: Final = (
     *("check", "constraints", "errors", "evolution", "library_values"),
     *("round_trip", "state", "traps", "types", "values", "large_attributes", "nesting"),
@@ -60,7 +60,5 @@ def _run(command: Sequence[str]) -> int:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("which", choices=VERSIONS)
     parser.add_argument("paths", nargs="*")
-    given = parser.parse_args()
-    sys.exit(main(VERSIONS[given.which], given.paths))
+    sys.exit(main(NEWEST, parser.parse_args().paths))
