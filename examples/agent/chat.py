@@ -44,7 +44,7 @@ class Chat(parti.Entity):
         self.question = ""
 
     @parti.shared(fan_out=True)
-    async def follow(self) -> AsyncGenerator[tuple[int, str], None]:
+    async def follow(self) -> AsyncGenerator[tuple[int, str]]:
         async for _ in self.changes():
             yield self.exchanges.end, self.question
 

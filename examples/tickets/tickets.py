@@ -139,7 +139,7 @@ class Order(parti.Entity):
         return self.status
 
     @parti.shared
-    async def follow(self) -> AsyncGenerator[str, None]:
+    async def follow(self) -> AsyncGenerator[str]:
         """Yield the status whenever it changes, until it is final."""
         async for _ in self.changes():
             yield self.status

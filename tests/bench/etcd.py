@@ -66,7 +66,7 @@ def _await_leader(endpoints: str) -> None:
     while time.monotonic() < deadline:
         try:
             _run(endpoints, 1, "put", TRIAL_CALLS)
-        except (subprocess.SubprocessError, AssertionError):
+        except subprocess.SubprocessError, AssertionError:
             time.sleep(0.2)
         else:
             return

@@ -66,7 +66,7 @@ def _run_step(script: Script, step: Step) -> str:
     """Give the difference to the expected output, empty if there is none."""
     try:
         output = script.run(step)
-    except (AssertionError, LookupError, ValueError, TypeError, ScriptError):
+    except AssertionError, LookupError, ValueError, TypeError, ScriptError:
         output = traceback.format_exc()
     expected, actual = comparable(step.expected), comparable(output)
     if expected == actual:

@@ -36,7 +36,7 @@ class Memory(Source):
         self._added.set()
         self._added.clear()
 
-    async def read(self, partition: int, after: str) -> AsyncGenerator[Record | Gap, None]:
+    async def read(self, partition: int, after: str) -> AsyncGenerator[Record | Gap]:
         log, at = self.logs[partition], int(after or 0)
         if at < self.deleted:
             at = self.deleted

@@ -261,7 +261,7 @@ async def insist(call: Callable[[], Awaitable[object]]) -> None:
         try:
             async with asyncio.timeout(next(patience_s)):
                 await call()
-        except (OSError, errors.Error, ApiError, SourceError):
+        except OSError, errors.Error, ApiError, SourceError:
             return False
         return True
 

@@ -32,7 +32,7 @@ async def test_a_feed_continues_after_user_code_cancels_its_own_task(
         async def open(self) -> None:
             await cancel_once("open")
 
-        async def read(self, partition: int, after: str) -> AsyncGenerator[Record | Gap, None]:
+        async def read(self, partition: int, after: str) -> AsyncGenerator[Record | Gap]:
             await cancel_once("read")
             for record in self.logs[partition][int(after or 0) :]:
                 yield record

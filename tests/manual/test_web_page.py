@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import sys
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from types import ModuleType
 from unittest.mock import Mock
 
@@ -129,10 +129,8 @@ async def test_a_browser_that_leaves_closes_its_subscription(web, is_stalled):
     subscription = states()
     web.app.state.client = Mock(**{"entity.return_value.follow.return_value": subscription})
     request = {"method": "GET", "path": "/lamp/events", "query_string": b"user=a", "headers": []}
-    try:
+    with suppress(anyio.BrokenResourceError):  # FastAPI raises this when a stalled browser leaves
         await web.app({"type": "http", **request}, receive, send)
-    except* anyio.BrokenResourceError:
-        pass  # FastAPI raises this when a stalled browser leaves.
     assert has_left.is_set()
     assert subscription.ag_frame is None
 

@@ -14,7 +14,7 @@ from parti.testing import FakeSidecar
 Wait = Callable[[Client], Coroutine[Any, Any, object]]
 
 
-async def last_of(stream: AsyncGenerator[object, None]) -> object:
+async def last_of(stream: AsyncGenerator[object]) -> object:
     """Iterate over an endless stream."""
     return [each async for each in stream]
 

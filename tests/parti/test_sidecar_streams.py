@@ -62,7 +62,7 @@ async def _sidecar(monkeypatch: pytest.MonkeyPatch, *scripts: Script) -> AsyncIt
             assert kind == HELLO
             hellos.append(body)
             await scripts[min(len(hellos), len(scripts)) - 1](stream)
-        except (EOFError, ConnectionError, asyncio.CancelledError):
+        except EOFError, ConnectionError, asyncio.CancelledError:
             pass
         finally:
             writer.close()

@@ -298,7 +298,7 @@ def test_a_command_dies_when_parti_lock_is_killed(served: Served) -> None:
     def gone() -> bool:
         try:
             return not command.read_bytes()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return True
 
     process.kill()

@@ -153,7 +153,7 @@ async def outcome_of(exchange: Exchange, address: str, listening: socket.socket)
         client.send(exchange.request)
         try:
             await read_responses(client, exchange, seen)
-        except (OSError, h11.ProtocolError):  # how much of it arrives before a reset may vary
+        except OSError, h11.ProtocolError:  # how much of it arrives before a reset may vary
             seen.is_cut, seen.statuses, seen.length, seen.body = True, [], None, b""
         if exchange.answers_early:
             await asyncio.gather(*handlers)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 from parti_kv.codec import encode_command
 from parti_kv.commands import (
     ANY_REVISION,
@@ -18,7 +16,7 @@ from parti_kv.store import KvStore
 from parti_kv.txn import Answers, Txn, TxnResult, read_txn_result
 from parti_kv.values import SessionId, Status
 
-Item: TypeAlias = tuple[Op, bytes, bytes, int]
+type Item = tuple[Op, bytes, bytes, int]
 
 
 def writes(

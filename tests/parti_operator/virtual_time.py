@@ -8,9 +8,7 @@ from __future__ import annotations
 import asyncio
 import selectors
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-Result = TypeVar("Result")
+from typing import Any
 
 
 class _JumpingSelector(selectors.SelectSelector):
@@ -40,7 +38,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return self._jumping.now_s
 
 
-def run_virtual(main: Coroutine[Any, Any, Result]) -> Result:
+def run_virtual[Result](main: Coroutine[Any, Any, Result]) -> Result:
     """Run a coroutine to completion on virtual time and return its result."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(main)

@@ -155,7 +155,7 @@ class Cluster:
         """Step a message; refused ones are dropped as a driver does."""
         try:
             self.nodes[member].step(message)
-        except (InvalidMessageError, ProposalDropped):
+        except InvalidMessageError, ProposalDropped:
             return
         check_raft(self.nodes[member])
 

@@ -158,7 +158,7 @@ class Simulation:
         receiver = self.members[message.to]
         try:
             receiver.raw.step(message)
-        except (InvalidMessageError, DroppedError):
+        except InvalidMessageError, DroppedError:
             return
         self._settle(receiver)
 

@@ -449,7 +449,7 @@ async def test_every_address_of_the_machine_is_reached(every: str, reached: str)
 async def test_a_stream_ends_when_its_caller_leaves_or_stops_reading(*, leaves: bool) -> None:
     ended = asyncio.Event()
 
-    async def pieces() -> AsyncGenerator[HttpResponse | bytes, None]:
+    async def pieces() -> AsyncGenerator[HttpResponse | bytes]:
         yield HttpResponse(200, b"first ", stall_s=0.05)
         try:
             yield b"second" + bytes(0 if leaves else LARGE_BYTES)
@@ -457,7 +457,7 @@ async def test_a_stream_ends_when_its_caller_leaves_or_stops_reading(*, leaves: 
         finally:
             ended.set()
 
-    async def stream(_request: HttpRequest) -> AsyncGenerator[HttpResponse | bytes, None]:
+    async def stream(_request: HttpRequest) -> AsyncGenerator[HttpResponse | bytes]:
         return pieces()
 
     async with serving() as (server, address), asyncio.timeout(4 * DEADLINE_S):

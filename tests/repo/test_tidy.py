@@ -28,7 +28,7 @@ def _tracked() -> list[str]:
         listed = subprocess.run(
             ["git", "ls-files", "-z"], cwd=ROOT, check=True, capture_output=True, text=True
         ).stdout
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         pytest.skip("not a git checkout: there is no list of the project's files")
     # What is deleted and not committed yet is still listed.
     return [name for name in listed.split("\0") if name and (ROOT / name).is_file()]

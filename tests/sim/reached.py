@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from parti_raft.core import Core
 from parti_raft.roles import stepping
@@ -25,8 +25,8 @@ from parti_shard.state_machine.commands import (
 )
 from parti_shard.state_machine.table import Phase, Table
 
-Cell: TypeAlias = tuple[str, str]  # row, column
-Cells: TypeAlias = Counter[Cell]
+type Cell = tuple[str, str]  # row, column
+type Cells = Counter[Cell]
 
 _OF_PARTITION: Final = (Grant, Announce, Revoke, Release, Pin)
 _DONE, _REFUSED = "done", "refused"

@@ -12,7 +12,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -46,8 +45,6 @@ from parti_sidecar.storage.recovery import claim_of, recover
 from parti_sidecar.storage.rows import Row
 from parti_sidecar.storage.snapshots import record_of, verified
 from parti_sidecar.storage.steps import Step, changes_identity, plan_step
-
-Key = TypeVar("Key")
 
 
 class DiskPart(Enum):
@@ -336,7 +333,7 @@ def _transaction(step: Step, record: SnapshotRecord | None) -> _Transaction:
     return _Transaction(records, step.delete_from, tuple(step.rows), step.state.floor.index)
 
 
-def _flipped(parts: dict[Key, bytes], position: int) -> dict[Key, bytes]:
+def _flipped[Key](parts: dict[Key, bytes], position: int) -> dict[Key, bytes]:
     position %= 8 * sum(map(len, parts.values()))
     flipped = {}
     for key, data in parts.items():

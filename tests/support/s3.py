@@ -209,6 +209,6 @@ def _accepts(server: S3Server, process: subprocess.Popen[bytes], folder: Path) -
         if isinstance(server, AzureServer):
             server.put("", "restype", "container")
         server.store().put("started", b"x")
-    except (obstore.exceptions.BaseError, OSError):
+    except obstore.exceptions.BaseError, OSError:
         return False
     return True

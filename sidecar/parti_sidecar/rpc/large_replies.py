@@ -6,14 +6,13 @@ A waiting call holds no data: it reads the store again once it is admitted.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 import grpc.aio
 
 from parti_sidecar.rpc.budget import SMALL_BYTES_MAX, Budget, Share
 
-Found = TypeVar("Found")
-ReadReply = Callable[[], tuple[Found, int]]  # returns a reply's content and size; no side effects
+# Returns a reply's content and size, without side effects.
+type ReadReply[Found] = Callable[[], tuple[Found, int]]
 
 
 class LargeReplies:
@@ -22,14 +21,16 @@ class LargeReplies:
     def __init__(self, bytes_max: int, what: str) -> None:
         self._budget = Budget(bytes_max, what)
 
-    async def for_reply(self, context: grpc.aio.ServicerContext, read: ReadReply[Found]) -> Found:
+    async def for_reply[Found](
+        self, context: grpc.aio.ServicerContext, read: ReadReply[Found]
+    ) -> Found:
         """Return the content of a unary reply, holding its budget until the reply is sent."""
         found, share = await self.when_it_fits(context, read)
         if share is not None:
             self._budget.release_after_call(share)
         return found
 
-    async def when_it_fits(
+    async def when_it_fits[Found](
         self, context: grpc.aio.ServicerContext, read: ReadReply[Found]
     ) -> tuple[Found, Share | None]:
         """Return the content of a stream's next reply and, if it is large, a share for `write`."""

@@ -169,7 +169,7 @@ class Cluster:
     async def _settled_leader(self) -> Pod | None:
         try:
             found = {pod: await pod.metrics() for pod in self.pods}
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return None
         leaders = [pod for pod, metrics in found.items() if metrics.get("raft_leader")]
         shares = {(each.get("partitions_owned"), LEARNER in each) for each in found.values()}

@@ -36,7 +36,7 @@ def follow(base: str, key: str) -> None:
         except (urllib.error.HTTPError, TimeoutError) as error:
             sys.stdout.write(f"{error!r}\n")
             return
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             pass
         sys.stdout.write("reconnected\n")
         time.sleep(RETRY_S)

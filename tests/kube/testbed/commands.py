@@ -7,9 +7,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import IO, ClassVar, TypeVar
-
-Seen = TypeVar("Seen")
+from typing import IO, ClassVar
 
 COMMAND_DEADLINE_S = 60.0
 POLL_S = 0.25
@@ -83,7 +81,7 @@ def succeeds(arguments: Sequence[str | Path]) -> bool:
     return True
 
 
-def wait_for(
+def wait_for[Seen](
     condition: Callable[[], Seen],
     deadline_s: float,
     what: str,

@@ -35,7 +35,7 @@ def identify(pid: int) -> ProcessName | None:
     """Return the identity of a running process, or None if it is absent or a zombie."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     start = start_ticks(stat)
     return ProcessName(pid, f"{_BOOT_ID.read_text().strip()}/{start}") if start else None

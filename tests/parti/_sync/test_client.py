@@ -6,7 +6,6 @@ import asyncio
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 import pytest
 import uvloop
@@ -14,14 +13,12 @@ import uvloop
 from parti import Client, Message, NotExecuted, Outgoing, Reason, Reply, SyncClient, Worker
 from parti.testing import FakeSidecar
 
-T = TypeVar("T")
-
 
 async def echo(message: Message) -> bytes:
     return message.payload
 
 
-async def beside(script: Callable[[str], T]) -> T:
+async def beside[T](script: Callable[[str], T]) -> T:
     """Run a blocking script beside a served sidecar."""
     async with FakeSidecar(partitions=4) as sidecar, Worker(echo, sidecar.address):
         await sidecar.wait_started()

@@ -6,17 +6,14 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 import pytest
 
 from parti import Lock, LockLost, NotExecuted, SyncClient, kv
 from parti.testing import FakeSidecar
 
-T = TypeVar("T")
 
-
-async def beside(script: Callable[[SyncClient], T]) -> T:
+async def beside[T](script: Callable[[SyncClient], T]) -> T:
     """Run a blocking script with a client of a new fake sidecar."""
 
     def run(address: str) -> T:

@@ -56,7 +56,7 @@ class Numbers:
     def __init__(self) -> None:
         self.closed = threading.Event()
 
-    async def stream(self) -> AsyncGenerator[int, None]:
+    async def stream(self) -> AsyncGenerator[int]:
         try:
             yield 1
             yield 2

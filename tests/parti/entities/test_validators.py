@@ -28,7 +28,7 @@ async def is_served(function, argument, cause="refused"):
 def own_verdict(module, record):
     try:
         module.check(record)
-    except (module.Refused, ValueError):
+    except module.Refused, ValueError:
         return False
     return True
 

@@ -20,7 +20,7 @@ VALID = app_pb2.WorkerFrame(hello={"protocol_version": 1, "credits": 8, "partiti
 def is_accepted(read, *arguments):
     try:
         read(*arguments)
-    except (ViolationError, PartiError):
+    except ViolationError, PartiError:
         return False
     return True
 

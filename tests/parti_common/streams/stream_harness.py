@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
-from typing import Any, ParamSpec
+from typing import Any
 
 import uvloop
 
@@ -22,10 +22,7 @@ from tests.support.waiting import until
 BYTES_MAX = 4 << 20
 
 
-P = ParamSpec("P")
-
-
-def on_uvloop(test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
+def on_uvloop[**P](test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
     """Run the test on uvloop, as the sidecar does; other tests use asyncio's loop."""
 
     @functools.wraps(test)

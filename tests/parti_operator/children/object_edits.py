@@ -77,6 +77,6 @@ def reaches(live: dict[str, Any], path: Path) -> bool:
     """Return whether the path exists in `live`, that is, the API server kept the field."""
     try:
         look_up(live, path)
-    except (KeyError, IndexError):
+    except KeyError, IndexError:
         return False
     return True

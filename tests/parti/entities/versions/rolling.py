@@ -97,7 +97,7 @@ class Cluster(Sandbox):
         _compare("tells", new.meaning(await self._of(new, told).get()), new.expected(sent))
         try:
             await self._edit_as_older(old, new, later, random)
-        except (AssertionError, parti.PartiError):
+        except AssertionError, parti.PartiError:
             if not new.accepted_results:
                 raise
             counts["accepted results, and misread"] += 1
