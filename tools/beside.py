@@ -6,8 +6,6 @@ its output is shown as it comes. Both run to completion. The exit code is the fo
 background's if that was 0. A signal that stops this program stops both.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -5,8 +5,6 @@ README becomes the front page, and `docs/README.md` the navigation. Pages outsid
 site, and so does each source file that a page links to, as plain text.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shutil

@@ -4,8 +4,6 @@ A comment that begins with `# -- ` describes the value below it. A value is desc
 with everything in it, or each value inside it has a comment of its own.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

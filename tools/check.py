@@ -5,8 +5,6 @@ those in the folder of `tests/` that mirrors its folder, and those that import i
 processes or need external programs are left to `make test` and `make external`.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

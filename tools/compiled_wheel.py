@@ -5,8 +5,6 @@ needs no compiler. With it, a failure to compile fails the build. `PARTI_COMPILE
 optimises the modules for a profile, which it records first.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -5,8 +5,6 @@ A panel is one line here and thirty in Grafana's JSON, so the JSON is made from 
 the table; their ids are their places in it, so that a changed panel is a small difference.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Run the demo and save the end of its output as `docs/images/demo.svg`, for the README."""
 
-from __future__ import annotations
-
 import io
 import os
 import re

@@ -7,8 +7,6 @@ module of the operator is imported. Warnings are errors there, as they announce 
 The operator is tried apart, since its packages ask for newer ones of the others.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 See docs/internals/releasing.md for the files and where each of them goes.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os

@@ -4,8 +4,6 @@ It needs Go, and takes the generators that `examples/grpc-go` pins. `tests/sdks/
 fails if the committed code is out of date.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

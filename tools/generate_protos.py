@@ -4,8 +4,6 @@
 compares instead and exits 1 on a difference (the drift test runs it).
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import tempfile

@@ -6,8 +6,6 @@ the release's commit, which changes only that and is on no branch. Its author an
 its parent, so every run makes the same commit.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -4,8 +4,6 @@
 which macOS has. That has no tomllib.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -6,8 +6,6 @@ components `manifests/namespaced` and `manifests/watch-nodes` narrow that operat
 the chart's values `watch.namespaces` and `watch.nodes` do.
 """
 
-from __future__ import annotations
-
 import json
 from importlib.resources import files
 from typing import Any

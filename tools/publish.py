@@ -5,8 +5,6 @@ credentials. Whatever is already published stays as it is, so a failed run can b
 with files that were built again.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

@@ -4,8 +4,6 @@ No client has a dry run that fails for a missing right. So these functions make 
 an upload themselves, and send no content. Each raises OSError if the destination refuses.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -4,8 +4,6 @@ The command fails if this commit cannot be released under that tag and from that
 workflow runs it first, because the builds take an hour.
 """
 
-from __future__ import annotations
-
 import argparse
 import posixpath
 import re

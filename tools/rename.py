@@ -4,8 +4,6 @@ Each name is replaced only in its known contexts, because the same text also sta
 packages' versions and for earlier releases. The API group `parti.dev` never changes.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import shutil

@@ -6,8 +6,6 @@ name, so these tables cannot differ from the code. The rest of a page is hand-wr
 `python tools/render_docs.py` rewrites the pages; `--check` compares and exits 1 on a difference.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import re

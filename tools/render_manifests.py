@@ -9,8 +9,6 @@ and `roles.yaml` the roles for using it. `install.yaml` holds everything: it run
 difference.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Build the packages of the TypeScript and Go SDKs, for `tools.dist`."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -4,8 +4,6 @@ The compiler favours the branches that this program takes, so it mixes the loads
 bring. It runs small clusters on loopback, and needs only the sidecar's packages and `openssl`.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

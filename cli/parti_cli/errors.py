@@ -4,8 +4,6 @@
 rely on these numbers.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 __all__ = [

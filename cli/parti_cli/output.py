@@ -7,8 +7,6 @@ On a terminal, tables fold their cells to its width. Elsewhere they are plain co
 so that `parti partitions | grep m2` works.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import json

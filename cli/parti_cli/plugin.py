@@ -4,8 +4,6 @@ It adds `convert`, `status`, `wait`, `split`, `backup`, `restore` and `report`. 
 reach the sidecar of one pod through a forwarded port. Members are named after their pods.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import re

@@ -1,7 +1,5 @@
 """A progress bar for long commands, drawn on stderr only if that is a terminal."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ Since 1.86 the core reads the variable when the first channel is created. `puten
 resolver, so that a name means the same member as it does to the sidecars.
 """
 
-from __future__ import annotations
-
 import os
 
 if "GRPC_VERBOSITY" not in os.environ:

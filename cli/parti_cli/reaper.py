@@ -5,8 +5,6 @@ killed with SIGKILL. It then kills the processes in the state file and deletes t
 clean exit of the owner there is nothing left to do.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from pathlib import Path

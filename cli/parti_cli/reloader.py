@@ -8,8 +8,6 @@ A command may also name a file that the worker writes, such as its log. Such a f
 changing soon after each restart that it caused, and is then no longer watched.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

@@ -4,8 +4,6 @@ rich needs a third of a millisecond for each row. So it draws only the titles an
 of the columns, and the rows are padded here.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

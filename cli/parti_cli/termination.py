@@ -1,7 +1,5 @@
 """Turn termination signals into exceptions, so that a command can clean up before it exits."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading

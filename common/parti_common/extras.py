@@ -1,7 +1,5 @@
 """Error messages for features whose optional dependencies (pip extras) are not installed."""
 
-from __future__ import annotations
-
 import re
 
 _REQUIREMENT = re.compile(r"([\w.-]+).*;\s*extra\s*==\s*['\"]([\w-]+)['\"]")

@@ -4,8 +4,6 @@ The sidecar and the operator share these rules, so that both accept the same set
 repeats the rule that `closing_ms` must be below the handover timeout.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

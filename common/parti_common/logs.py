@@ -8,8 +8,6 @@ application's error.
 Logs go to standard error, because standard output is for `--print-config` and `--version`.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

@@ -5,8 +5,6 @@ are then busy, and no caller gets an answer. `Backlog` refuses such messages in 
 It never reorders, refuses nothing before a miss, and forgets the miss with the backlog.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

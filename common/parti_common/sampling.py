@@ -5,8 +5,6 @@ several, so CPU and memory hardly grow with the rate. The gaps between samples a
 a fixed gap would always hit the same keys of a sender that cycles through them.
 """
 
-from __future__ import annotations
-
 import math
 from random import Random
 from typing import Final

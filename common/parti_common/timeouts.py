@@ -4,8 +4,6 @@ The operator and `parti dev` share these rules, so that long calls need the same
 No result is below the sidecar's default or above the longest timeout that a sidecar accepts.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -6,8 +6,6 @@ Run it beside any number of sidecars: a lock lets one of them read. The last tok
 the key. A record is acknowledged only when its handler has returned, so it runs at least once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

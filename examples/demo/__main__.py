@@ -3,8 +3,6 @@
 On a terminal, the cluster keeps running afterwards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shutil

@@ -8,8 +8,6 @@ changes the data:
 - *idempotent*: it remembers which messages it has seen, so one that is sent again counts once.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress

@@ -3,8 +3,6 @@
 A line is: event id, time, user, method, path, status, bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Write `events.log`: `python -m examples.demo.generate`. The same seed gives the same file."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

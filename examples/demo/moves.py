@@ -4,8 +4,6 @@ The pause of a graceful move is the time between two table events: the revocatio
 grant. A crash has no revocation, so its pause is not measured.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """The demo's output: coloured on a terminal, plain lines elsewhere."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 

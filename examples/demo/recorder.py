@@ -5,8 +5,6 @@ the machine's monotonic clock, so records of different processes are comparable.
 before the handler continues. A killed worker leaves a start without an end.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager

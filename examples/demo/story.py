@@ -1,7 +1,5 @@
 """The steps of the demo and its final checks."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

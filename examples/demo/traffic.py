@@ -4,8 +4,6 @@ Events go through the sidecars in turn. When the sidecar a message went through 
 is sent again through another one: that is safe because the database counts every id once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -4,8 +4,6 @@
 is either a line of the access log (sent by key: the user) or `heartbeat N` (sent by partition).
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Takes one request from a tenant's quota: `python client.py ADDRESS TENANT`."""
 
-from __future__ import annotations
-
 import sys
 
 import grpc

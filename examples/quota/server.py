@@ -1,7 +1,5 @@
 """A rate limiter that keeps each tenant's recent requests in memory. It listens on $PORT."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -5,8 +5,6 @@ reaches a process that is exiting, or a new version that the host does not know 
 wait for that or for a connection, so the lease is checked again when they are sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

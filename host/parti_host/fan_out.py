@@ -5,8 +5,6 @@ answer is kept until the next run, so a slow subscription neither delays the oth
 second run on the same state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -1,7 +1,5 @@
 """The life of the host: wait for the application, serve its manifest, and start over."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

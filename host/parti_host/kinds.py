@@ -5,8 +5,6 @@ line. So the host need not parse a state, and the application learns under which
 saved.
 """
 
-from __future__ import annotations
-
 import msgspec
 from msgspec import Raw
 

@@ -4,8 +4,6 @@ The number of waiting jobs and of connections needs no limit here: each belongs 
 the worker's credits limit those.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 PROTOCOLS: Final = (1, 2)  # 2 adds logs and resumable methods

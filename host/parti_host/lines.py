@@ -3,8 +3,6 @@
 A wrong line fails only the job that it names. A line that names no waiting job is ignored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Entries are read from a loopback listener of the host. They must not pass throug
 because a move holds new messages back while it waits for the very turn that reads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from dataclasses import dataclass

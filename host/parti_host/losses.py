@@ -5,8 +5,6 @@ another host. So each loss is saved as a receipt, which the next owner of the pa
 Without that, one call would end the applications of all members in turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """The `parti-host` command: read the settings, serve the probes, and run the host until SIGTERM."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import logging

@@ -1,7 +1,5 @@
 """The manifest in which an application lists its kinds and methods."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """The host's HTTP pages: probes and metrics. The sidecar exports the counters of entities."""
 
-from __future__ import annotations
-
 import dataclasses
 from http import HTTPStatus
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks the reminders and tells of an answer, and converts them to the runtime's stored form."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import Raw

@@ -1,7 +1,6 @@
 """The host's settings, which come from environment variables."""
 
 # ruff: noqa: RUF009 - the calls in the table make immutable fields
-from __future__ import annotations
 
 import re
 from collections.abc import Mapping

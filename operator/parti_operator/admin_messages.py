@@ -1,7 +1,5 @@
 """Convert the admin API's replies to observations, and actions to its requests. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final

@@ -9,8 +9,6 @@ A failure prints one line on standard error. The exit codes are:
 Assertions enforce safety invariants, so the operator refuses to run under `python -O`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -7,8 +7,6 @@ built from `clusters` at scrape time, so a deleted cluster's series disappear.
 Each `Metrics` has its own registry, so tests can create many.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import product

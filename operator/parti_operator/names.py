@@ -4,8 +4,6 @@ They are a public interface for `kubectl` users, dashboards, alerts and running 
 label, a child's name or a port breaks existing clusters.
 """
 
-from __future__ import annotations
-
 import zlib
 from enum import StrEnum
 from typing import Final

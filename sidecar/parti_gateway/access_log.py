@@ -4,8 +4,6 @@ Lines are written in batches and bypass `logging`, which would cost half as much
 A line has neither the query nor any header, because a key in them may be a credential.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable

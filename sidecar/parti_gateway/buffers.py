@@ -4,8 +4,6 @@ Windows bound each stream, but not their sum. A connection registers here when i
 bytes, so the connections that keep up cost nothing.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from parti_gateway.limits import BUFFERED_BYTES_MAX, STALL_MS, UNCHECKED_BYTES_MAX

@@ -1,7 +1,5 @@
 """What all parts of the gateway share: settings, clock, counters and the way to the sidecar."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

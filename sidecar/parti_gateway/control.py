@@ -4,8 +4,6 @@ Both run the same version on the same machine, so the format may change freely, 
 readings of their common lease clock.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from parti_gateway.packets import packet

@@ -1,7 +1,5 @@
 """The gateway's fixed limits and timeouts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 CLIENTS_MAX: Final = 10_000  # connections and gRPC calls

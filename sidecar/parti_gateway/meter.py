@@ -4,8 +4,6 @@ As for messages, the origin counts what its clients send and the errors that the
 counts what it delivers. The owner's share of the errors is in `OwnerEnd.count_answer`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

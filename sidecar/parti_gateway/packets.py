@@ -1,7 +1,5 @@
 """Length-prefixed packets, as used on links and on the control socket."""
 
-from __future__ import annotations
-
 from typing import Final
 
 PACKET_BYTES_MAX: Final = 32 << 20

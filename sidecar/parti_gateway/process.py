@@ -1,7 +1,5 @@
 """Runs a gateway until its control socket closes, which happens when the sidecar exits."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

@@ -1,7 +1,5 @@
 """Spans of sampled requests. The sidecar exports them; each ends at the response's head."""
 
-from __future__ import annotations
-
 import random
 import time
 from typing import Final

@@ -3,8 +3,6 @@
 Each request's `Response` is ended exactly once, unless this side closes the connection first.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final, cast

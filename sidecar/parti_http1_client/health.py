@@ -1,7 +1,5 @@
 """Checks whether the application listens and is healthy."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Final

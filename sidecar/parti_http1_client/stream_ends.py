@@ -4,8 +4,6 @@ It is never reused. Some servers, such as llama.cpp's, close it then without ann
 do so when the handler's remaining work fails, or make the next request wait for that work.
 """
 
-from __future__ import annotations
-
 
 def closes_late(connection: bytes, server: bytes, *, has_date: bool) -> bool:
     """Return whether the connection must stay open, by `Connection`, `Server` and `Date`.

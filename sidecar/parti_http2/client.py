@@ -4,8 +4,6 @@ A stream is closed as soon as its response has ended, as gRPC requires. The serv
 beyond its limit, so a driver that opens several asks `has_room` first.
 """
 
-from __future__ import annotations
-
 from parti_http2 import errors, frames
 from parti_http2.connection import Connection
 from parti_http2.frames import setting, u32

@@ -1,7 +1,5 @@
 """The error codes of HTTP/2, and the exceptions of this package."""
 
-from __future__ import annotations
-
 from typing import Final
 
 NO_ERROR: Final = 0x0

@@ -1,7 +1,5 @@
 """The constants and the byte layout of HTTP/2 frames."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_http2.errors import FRAME_SIZE_ERROR, PROTOCOL_ERROR, ProtocolError

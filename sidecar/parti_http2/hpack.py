@@ -4,8 +4,6 @@ Without a dynamic table, an encoded block is valid on every connection and in an
 blocks are encoded once. A field is validated once, when it is decoded, and not at each reference.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """The two tables of RFC 7541: the static table (appendix A) and the Huffman code (appendix B)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 STATIC_TABLE: Final[tuple[tuple[bytes, bytes], ...]] = (

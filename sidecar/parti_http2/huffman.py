@@ -1,7 +1,5 @@
 """Decodes HPACK's Huffman code. Nothing is encoded with it: on loopback, time matters more."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_http2.errors import COMPRESSION_ERROR, ProtocolError

@@ -1,7 +1,5 @@
 """The limits of one connection, and the names under which reaching them is counted."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

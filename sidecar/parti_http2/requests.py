@@ -1,7 +1,5 @@
 """Builds and validates the header fields of a request (RFC 9113, section 8.3)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Validates the header fields of a response (RFC 9113, section 8.3) and reads gRPC's status."""
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import unquote_to_bytes
 

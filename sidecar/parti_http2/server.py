@@ -1,7 +1,5 @@
 """The server's side of an HTTP/2 connection: it accepts requests and shuts down gracefully."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """gRPC's conventions for header fields: response heads, statuses and timeouts."""
 
-from __future__ import annotations
-
 import binascii
 from base64 import b64decode, b64encode
 from collections.abc import Iterable

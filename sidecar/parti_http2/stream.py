@@ -4,8 +4,6 @@ Events are handled after a whole read has been parsed, so a stream may already b
 its earlier events is handled. Sending on a closed stream does nothing.
 """
 
-from __future__ import annotations
-
 from parti_http2.frames import INITIAL_WINDOW_BYTES
 from parti_http2.hpack import Field
 from parti_http2.requests import Request

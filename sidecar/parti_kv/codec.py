@@ -6,8 +6,6 @@ anything that it does not fully understand: a member must never apply part of an
 members apply whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from struct import Struct
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Errors of the store: malformed data, exceeded size limits and compacted history."""
 
-from __future__ import annotations
-
 
 class MalformedKvError(ValueError):
     """A command, result or snapshot cannot be decoded. No part of it is applied."""

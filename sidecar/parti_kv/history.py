@@ -5,8 +5,6 @@ different ranges. A watcher that requests dropped changes gets an error and must
 again.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from operator import itemgetter
 

@@ -4,8 +4,6 @@ Limits that are checked while applying a command must be equal on every member. 
 constants, except `bytes_max`, which is part of the replicated state.
 """
 
-from __future__ import annotations
-
 KEY_BYTES_MAX = 1 << 10
 VALUE_BYTES_MAX = 1 << 20
 STORE_BYTES_MAX = 32 << 20  # default of the configurable size limit

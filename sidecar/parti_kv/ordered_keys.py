@@ -1,7 +1,5 @@
 """A sorted set of keys, split into buckets so that insertion and removal stay cheap."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator
 from typing import Final

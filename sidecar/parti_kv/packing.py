@@ -4,8 +4,6 @@ All numbers are little-endian. A column of byte strings is stored as an array of
 separately, the concatenated elements, which keeps the cost per element low.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
 from struct import Struct, calcsize, pack, unpack_from

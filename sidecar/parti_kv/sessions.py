@@ -6,8 +6,6 @@ write takes effect once, however often and through whichever member it enters th
 snapshots. Results of refused writes are not kept, so a retry may succeed.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from parti_kv.limits import ANSWERS_KEPT_MAX, DEDUP_WINDOW, RECORD_OVERHEAD_BYTES, SESSIONS_MAX

@@ -7,8 +7,6 @@ the records, sessions and locks, then a trailer with their counts. So a truncate
 assembled snapshot is rejected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import islice

@@ -6,8 +6,6 @@ thesis, section 4.3). Between entering and leaving, both the incoming and the ou
 must agree on everything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange

@@ -5,8 +5,6 @@ version; a message of another version, cut short, or with bytes left over is ref
 storage messages never travel, so their responses are not encoded.
 """
 
-from __future__ import annotations
-
 from struct import Struct, error
 from typing import Final
 

@@ -9,8 +9,6 @@ Byte form (big endian): a version-1 change is `type(1) member(8) context`; a ver
 change is empty, so that leaving a joint configuration is never refused for its size.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from struct import Struct
 

@@ -1,7 +1,5 @@
 """Parameters of one member's Raft core, checked as a whole."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum

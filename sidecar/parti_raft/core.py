@@ -9,8 +9,6 @@ Durability rule: a vote or an acknowledgement of entries is a promise. These mes
 is on disk. The same applies to the leader's own acknowledgement and the candidate's own vote.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from parti_raft.changer import restore

@@ -3,8 +3,6 @@
 They have their own module so that they can be compiled, which makes their members constants.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 

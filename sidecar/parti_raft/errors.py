@@ -3,8 +3,6 @@
 Code should branch on an error's type or reason; the text is for users.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 

@@ -7,8 +7,6 @@ Invariants: `match_index < next_index`; `match_index` never falls within a term 
 `pending_snapshot` is set only in the snapshot state.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from enum import IntEnum
 

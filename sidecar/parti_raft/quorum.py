@@ -5,8 +5,6 @@ everything, so a plain majority is a joint quorum whose second set is empty. All
 computed from scratch, so no cached state can go stale.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from enum import Enum
 

@@ -30,8 +30,6 @@ messages may be sent at once, and `advance` is not used. `Replica` drives it so:
             send(message)
 """
 
-from __future__ import annotations
-
 from parti_raft.confchange import ConfChange, as_v2, encode_conf_change
 from parti_raft.config import LOCAL_TARGETS, Config
 from parti_raft.core import Core

@@ -6,8 +6,6 @@ heartbeats confirms any number of reads, and a retried read (same context) is a 
 position that an answer to an older heartbeat cannot confirm.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from parti_raft.quorum import committed_index

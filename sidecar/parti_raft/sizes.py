@@ -6,8 +6,6 @@ message {type=1, term=2, index=3, data=4} whose unset fields are left out (messa
 limits). Counting encoded sizes costs a loop, so callers skip it where no limit is set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from parti_raft.types import Entry

@@ -1,7 +1,5 @@
 """Snapshots of a member's state for metrics, admin pages and controllers."""
 
-from __future__ import annotations
-
 import msgspec
 
 from parti_raft.core import Core

@@ -9,8 +9,6 @@ Invariant of `MemoryLog`: entries are contiguous from `first_index` to `last_ind
 `first_index - 1` is kept, since the log matching check needs it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

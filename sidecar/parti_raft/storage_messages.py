@@ -12,8 +12,6 @@ of them, not only its own: after each change of term there is at least the appen
 state.
 """
 
-from __future__ import annotations
-
 from parti_raft.core import Core
 from parti_raft.types import (
     APPEND_THREAD,

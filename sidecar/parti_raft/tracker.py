@@ -4,8 +4,6 @@
 stable order. The configuration is immutable: a change replaces it as a whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

@@ -5,8 +5,6 @@ for each of them. Names follow the Raft paper (Ongaro & Ousterhout 2014, extende
 the etcd-io/raft v3.7 semantics that the conformance scripts pin.
 """
 
-from __future__ import annotations
-
 from typing import NewType
 
 import msgspec

@@ -9,8 +9,6 @@ handed to the storage (`offset <= in_progress <= offset + len(entries)`); the lo
 `offset + len(entries) - 1` even when `entries` is empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from parti_raft.types import Entry, Snapshot, Term

@@ -1,7 +1,5 @@
 """Raises the limit on open files, because every connection uses a file descriptor."""
 
-from __future__ import annotations
-
 import resource
 
 FILES_WANTED = 65_536

@@ -13,8 +13,6 @@ for a member without a session, unless there is a sign that this member is alive
 searches back off. `search_budget.py` limits their rate, however many members have died.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto

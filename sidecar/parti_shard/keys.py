@@ -1,7 +1,5 @@
 """Map keys to partitions. All members and clients must always agree, so the hash has no seed."""
 
-from __future__ import annotations
-
 import xxhash
 
 from parti_shard.ids import PartitionId

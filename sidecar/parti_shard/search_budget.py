@@ -5,8 +5,6 @@ each one that finds a way allows several more. The cost of a crash then does not
 number of dead members, while a large cut takes only two or three probes longer than a small one.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from zlib import crc32
 

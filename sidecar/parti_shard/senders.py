@@ -5,8 +5,6 @@ the name is in the table at every level and from the entry that admits the membe
 be promoted. User-chosen names contain no space, so they cannot end in the suffix.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_shard.packing import TEXT_BYTES_MAX

@@ -4,8 +4,6 @@
 transactions, locks, watches and splits there too. It imports no other module of the sidecar.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Hashable
 from typing import Any, Self

@@ -1,7 +1,5 @@
 """The entry point of the gateway process, which the sidecar starts. It must not import gRPC."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -1,7 +1,5 @@
 """Run Docker, kind, kubectl and Helm against one kubeconfig, with deadlines and progress."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """Judge the demo by the calls that it has counted. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass

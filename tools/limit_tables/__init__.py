@@ -5,8 +5,6 @@ limit, as `FILE::TEST` or `FILE::TEST[CASE]` below `tests/`. `tests/manual/test_
 checks that they exist.
 """
 
-from __future__ import annotations
-
 from tools.limit_tables.detours import DETOURS
 from tools.limit_tables.entities import ENTITIES, HOST
 from tools.limit_tables.feeds import FEEDS

@@ -1,7 +1,5 @@
 """The limits of detours between members."""
 
-from __future__ import annotations
-
 from parti_shard import search_budget as budget
 from parti_sidecar.peer_api import entrances, relay
 from tools.limit_tables.rows import FEW_FILES, row, span

@@ -1,7 +1,5 @@
 """The limits of entities and their host."""
 
-from __future__ import annotations
-
 from parti import _limits as sdk
 from parti.entities import _limits as entities
 from parti.entities._runtime.hello import HELLO_BYTES_MAX

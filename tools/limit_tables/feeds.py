@@ -1,7 +1,5 @@
 """The limits of feeds."""
 
-from __future__ import annotations
-
 from parti.feeds import _limits as feeds
 from parti.feeds._feed import NAME_CHARS_MAX as FEED_NAME_CHARS_MAX
 from parti_kv import limits as kv

@@ -1,7 +1,5 @@
 """The limits of the gateway."""
 
-from __future__ import annotations
-
 from parti_common.formats import gateway_routes
 from parti_gateway import limits as gateway
 from parti_gateway.links.socket_link import HANDSHAKE_S

@@ -1,7 +1,5 @@
 """The limits of messages and workers."""
 
-from __future__ import annotations
-
 from parti import _limits as sdk
 from parti_common.streams.frame_stream import WRITE_STALL_MS
 from parti_http1_client.connection import HEAD_BYTES_MAX as WORKER_HEAD_BYTES_MAX

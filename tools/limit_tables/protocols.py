@@ -1,7 +1,5 @@
 """The limits of the sidecar's gRPC and HTTP ports."""
 
-from __future__ import annotations
-
 from parti_common.net import grpc_transport
 from parti_http2.limits import Limits
 from parti_server.http import connection, events, request_reader, server

@@ -1,7 +1,5 @@
 """The limits of the Kubernetes objects that the operator reads."""
 
-from __future__ import annotations
-
 from parti_operator.kube.decoding import DEPTH_MAX
 from tools.limit_tables.rows import row
 

@@ -1,7 +1,5 @@
 """A row of a table of limits, and the texts that several tables use."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from parti_shard.limits import RouterLimits

@@ -1,7 +1,5 @@
 """The limits of the store and of items."""
 
-from __future__ import annotations
-
 from parti import _limits as sdk
 from parti_common.formats import items
 from parti_common.formats.nesting import NESTING_LEVELS_MAX

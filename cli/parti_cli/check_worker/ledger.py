@@ -5,8 +5,6 @@ checks. The CLI may not import the sidecar, so its validation is repeated here. 
 two.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import Final

@@ -4,8 +4,6 @@ It also answers the calls that a worker may need in order to attach. All others 
 their names are kept, because a worker that needs one cannot be judged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

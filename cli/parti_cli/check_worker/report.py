@@ -1,7 +1,5 @@
 """The outcomes of the checks as text and as JSON."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import asdict

@@ -4,8 +4,6 @@ The checks share a process of the worker, because some runtimes take seconds to 
 gets a new one for the next check, so that it causes no further failures.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence

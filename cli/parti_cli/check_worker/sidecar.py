@@ -8,8 +8,6 @@ A correct worker must pass at any speed. Therefore a step either waits for an an
 user's timeout, or watches for a forbidden answer, in which case a slow worker can only pass.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

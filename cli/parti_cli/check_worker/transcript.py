@@ -1,7 +1,5 @@
 """The last frames and events of a check, as short lines for the report of a failure."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The exceptions that end a check early."""
 
-from __future__ import annotations
-
 __all__ = ["NoAnswerError", "NotApplicableError", "UnusableError", "ViolationError"]
 
 

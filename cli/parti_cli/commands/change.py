@@ -4,8 +4,6 @@
 stays set and the cluster keeps working on it.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

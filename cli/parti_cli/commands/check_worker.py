@@ -1,7 +1,5 @@
 """`parti check-worker`: check that a worker in any language follows the protocol."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """`parti feeds`: show and set the positions of feeds."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from itertools import groupby
 from typing import Any

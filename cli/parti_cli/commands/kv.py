@@ -1,7 +1,5 @@
 """`parti kv`: the replicated key-value store from the command line."""
 
-from __future__ import annotations
-
 import base64
 import sys
 from typing import Any

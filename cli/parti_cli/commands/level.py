@@ -1,7 +1,5 @@
 """`parti level`: show or raise the level, which decides the formats that members may write."""
 
-from __future__ import annotations
-
 import click
 
 from parti_cli import output

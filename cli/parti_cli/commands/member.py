@@ -1,7 +1,5 @@
 """Commands for one member: override its zone and capacity, or prepare it for shutdown."""
 
-from __future__ import annotations
-
 import click
 
 from parti_cli import output

@@ -1,7 +1,5 @@
 """Commands that use the app API of a sidecar, as an application does."""
 
-from __future__ import annotations
-
 import base64
 import sys
 from collections.abc import Iterable

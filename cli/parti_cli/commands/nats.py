@@ -1,7 +1,5 @@
 """`parti nats`: prepare NATS JetStream streams for feeds."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from typing import Any

@@ -1,7 +1,5 @@
 """Read-only commands that inspect the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """`parti split`: multiply the partitions of a running cluster."""
 
-from __future__ import annotations
-
 import sys
 import time
 

@@ -1,7 +1,5 @@
 """`parti top`: message rates per member, and the busiest partitions and keys."""
 
-from __future__ import annotations
-
 import time
 
 import click

@@ -4,8 +4,6 @@ The template is copied whole, so fields that are unknown here keep their meaning
 added to it has a comment.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """The PartiCluster while it is being built, with what the user must be told about it. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 

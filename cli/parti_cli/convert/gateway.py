@@ -1,7 +1,5 @@
 """Put the gateway in front of the Deployment's server, and patch its Services. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ PyYAML and kubectl differ: kubectl reads `12:30` and `2024-01-01` as text, but `
 as a boolean and numbers. A manifest must mean the same after it has passed through here.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import textwrap

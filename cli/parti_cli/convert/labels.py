@@ -1,7 +1,5 @@
 """Leave out the pod labels that would bypass the gateway, and follow up what selects them. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_cli.convert.draft import POD, Draft

@@ -3,8 +3,6 @@
 A part is refused if the cluster would not start with it. Otherwise the user gets a warning.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

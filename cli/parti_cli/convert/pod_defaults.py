@@ -3,8 +3,6 @@
 A line is left out where it would have no effect, because Pod Security refuses some of them.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from parti_cli.convert.draft import POD, Draft

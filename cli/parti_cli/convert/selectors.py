@@ -1,7 +1,5 @@
 """Find label selectors in an object, and evaluate them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Choose the Deployment to convert, and the objects of its namespace that bear on it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple

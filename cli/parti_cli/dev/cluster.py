@@ -9,8 +9,6 @@ All methods block, each with a deadline, and may be called from several threads 
 asyncio.to_thread(cluster.kill, "m1")`). Members are named m1, m2...; a number is never reused.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import shutil

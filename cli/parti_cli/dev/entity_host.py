@@ -1,7 +1,5 @@
 """`parti dev up --entities`: an entity host between each sidecar and its worker."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 

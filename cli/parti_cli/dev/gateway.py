@@ -1,7 +1,5 @@
 """The gateway of a local cluster: `parti dev up --gateway` and each member's flags."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Start the sidecars and workers of a local cluster: commands, ports and environment."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -1,7 +1,5 @@
 """Print the logs of a local cluster, merging several logs by time."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """The processes of one local member: its sidecar, its worker and the worker's children."""
 
-from __future__ import annotations
-
 import http.client
 import signal
 import time

@@ -1,7 +1,5 @@
 """Sends calls and inspections to entity workers, and turns their failures into `CliError`."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Sequence

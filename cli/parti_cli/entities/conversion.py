@@ -5,8 +5,6 @@ not grow with the entities. A conversion can be repeated safely, so any failure 
 tried again. An entity that is created meanwhile is saved in the current version anyway.
 """
 
-from __future__ import annotations
-
 import shlex
 import threading
 import time

@@ -4,8 +4,6 @@ Each runs `python -m parti.entities` in one of the cluster's pods, which can rea
 and knows its URL. The URL, with its password, stays in the pod.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

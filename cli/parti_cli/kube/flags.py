@@ -1,7 +1,5 @@
 """The global flags of kubectl, which the plugin accepts before and after its verb."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial, wraps
 from typing import Any

@@ -4,8 +4,6 @@
 and no permissions of its own.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -4,8 +4,6 @@ A credential plugin prints its instructions there and then waits for the user. T
 that ends at once are held back instead, because the plugin reports or ignores them itself.
 """
 
-from __future__ import annotations
-
 import codecs
 import os
 import sys

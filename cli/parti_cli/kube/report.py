@@ -3,8 +3,6 @@
 The file is meant for a public bug report, so it lacks what commonly holds a password.
 """
 
-from __future__ import annotations
-
 import json
 import zipfile
 from collections.abc import Callable

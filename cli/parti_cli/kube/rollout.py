@@ -6,8 +6,6 @@ only the StatefulSet. It reads the pods' readiness itself, because the status ma
 An upgrade of the operator changes no generation, so it is recognized by the sidecar's image.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from dataclasses import replace

@@ -7,8 +7,6 @@ code may run after a fork in a process with threads.
 The command's own children are not killed; the fencing token protects against them.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

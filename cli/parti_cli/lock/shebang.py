@@ -1,7 +1,5 @@
 """Diagnose scripts with a broken #! line, for which the kernel only reports "No such file"."""
 
-from __future__ import annotations
-
 import codecs
 import os
 import re

@@ -1,7 +1,5 @@
 """Resolve the MEMBER argument: a name, an id, or an id prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from parti_cli.connection import AdminConnection

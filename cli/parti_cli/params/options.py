@@ -1,7 +1,5 @@
 """The options many commands share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial, wraps

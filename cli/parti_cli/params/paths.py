@@ -1,7 +1,5 @@
 """A path parameter that expands ~, which shells do not do in `--dir=~/x` or in env files."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

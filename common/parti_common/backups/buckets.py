@@ -5,8 +5,6 @@ the workload identity. Its errors quote URLs and the server's answer, and either
 so only their cause is passed on.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

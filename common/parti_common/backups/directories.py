@@ -1,7 +1,5 @@
 """The operations on a directory of backups, and their implementation for a disk."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import sys

@@ -10,8 +10,6 @@ backup carries its summary as a label, which identifies it even then.
 All functions raise BackupError.
 """
 
-from __future__ import annotations
-
 import gzip
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 obstore panics if a variable makes a URL or a header invalid, and does not say which one it was.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -7,8 +7,6 @@ own chain could never run, so it is rejected at once.
 A link is `PARTITION` (the whole partition is blocked) or `PARTITION/DIGEST` (one key is blocked).
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

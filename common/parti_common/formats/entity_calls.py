@@ -1,7 +1,5 @@
 """Names that sidecars, the CLI and entity workers share."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

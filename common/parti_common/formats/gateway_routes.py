@@ -5,8 +5,6 @@ or in a header, a query parameter or a cookie. Prefixes match whole segments, an
 that matches wins. Every function raises ValueError with a message for the user.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence

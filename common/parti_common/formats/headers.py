@@ -5,8 +5,6 @@ A protobuf map costs several microseconds each way, as much as the rest of a mes
 others.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from google.protobuf.message import DecodeError

@@ -5,8 +5,6 @@ limit. So values within the limit are never searched, and deeper ones that progr
 working. For the data of items, the limit is exact.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 NESTING_LEVELS_MAX: Final = 200

@@ -4,8 +4,6 @@ During a rolling update, old and new members would send such a request to differ
 document could be open at two servers. The operator and the sidecar share this rule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import product, zip_longest
 

@@ -1,7 +1,5 @@
 """Parsing and writing of W3C Trace Context in message headers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Parse Kubernetes quantities (`500m`, `1Gi`, `1e3`) to compare and check them. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from fractions import Fraction

@@ -3,8 +3,6 @@
 A server exits at SIGTERM, so its hook must delay that signal until the handover has ended.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

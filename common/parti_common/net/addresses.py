@@ -4,8 +4,6 @@
 that of the requested API, never to 80 or 443. `split_address` accepts only the exact form.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from contextlib import suppress

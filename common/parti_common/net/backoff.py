@@ -1,7 +1,5 @@
 """Exponential backoff with jitter, wherever an attempt is repeated."""
 
-from __future__ import annotations
-
 import random
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ whose packets vanish does not use up the caller's time. gRPC's channels connect 
 A connection to an IP address needs no thread, so it never waits for the lookups of others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

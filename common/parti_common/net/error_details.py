@@ -1,7 +1,5 @@
 """Reading of the ErrorDetail that a sidecar attaches to the status of a failed gRPC call."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from google.rpc import status_pb2

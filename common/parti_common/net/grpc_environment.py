@@ -1,7 +1,5 @@
 """Environment variables for gRPC's C core; they must be set before `grpc` is imported."""
 
-from __future__ import annotations
-
 import re
 from importlib.util import find_spec
 from pathlib import Path

@@ -4,8 +4,6 @@ OpenSSL accepts more types of keys than gRPC does, so a handshake with `ssl` pro
 sidecar has no X.509 library, so the key's algorithm is read from the certificate's DER.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _EC: Final = "06072a8648ce3d0201"

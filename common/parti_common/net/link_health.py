@@ -5,8 +5,6 @@ streams open but keep breaking, as on a path that drops large packets, where eve
 succeeds.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 UNREACHABLE_AFTER_MS = 5_000  # a normal restart stays below this

@@ -1,7 +1,5 @@
 """Listening sockets. This module must not import gRPC, whose environment may not be set yet."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

@@ -5,8 +5,6 @@ two threads for the lookups of a whole process, and asyncio and gRPC use theirs 
 well. So each lookup gets a daemon thread of its own, for which no closing loop waits either.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

@@ -5,8 +5,6 @@ against the timeout of a handshake, because it is not the peer's fault. It also 
 handshakes may run at once. A process whose loop is on time behaves as if none of this existed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Hashable

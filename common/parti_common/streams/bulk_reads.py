@@ -6,8 +6,6 @@ large reads take turns, one in each iteration, and those with little data are re
 costs throughput, so it ends as soon as the iterations have been short for a while.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

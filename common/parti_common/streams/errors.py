@@ -4,8 +4,6 @@ The sidecar and the SDK each have their own exception types. Each passes a `Side
 them to and from `ErrorDetail`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ neighbours are read: escape sequences, line breaks and bidirectional controls. E
 is not printable is therefore shown as its escape. The page's `escapes.js` does the same.
 """
 
-from __future__ import annotations
-
 import json
 
 

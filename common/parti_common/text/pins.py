@@ -1,7 +1,5 @@
 """Describe the outcome of a move, for `parti move` and the live page."""
 
-from __future__ import annotations
-
 from parti_proto import admin_pb2
 
 

@@ -1,7 +1,5 @@
 """Format the problems that members report, for the live page and the commands."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Final

@@ -4,8 +4,6 @@
 thousands of wrong records.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """Format rates, latencies and keys for `parti top` and the live page."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_common.text.escapes import visible

@@ -3,8 +3,6 @@
 Each level of nested aliases multiplies the size, so a few lines can stand for gigabytes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import yaml

@@ -1,7 +1,5 @@
 """Describe an error of PyYAML in one line."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The loader for YAML of any size: libyaml, which is several times faster than PyYAML's parser."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import yaml

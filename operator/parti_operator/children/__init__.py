@@ -1,7 +1,5 @@
 """Build the child objects of a PartiCluster as plain dicts for server-side apply. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Add a pod's default container, its readiness path and the file of its database's URL. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_operator import names

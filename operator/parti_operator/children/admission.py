@@ -11,8 +11,6 @@ the live object's spec hash matches the desired one. These differences always co
 If a webhook causes such a difference, `admitted` keeps the repair from being repeated.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import Any

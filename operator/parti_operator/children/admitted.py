@@ -5,8 +5,6 @@ A webhook may remove a field or reorder a list on every write. The object then l
 server returned, and writes again only when the desired or the live object has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ The scheduler ignores both default spread constraints on a node that lacks the z
 their presence turns its built-in spreading off. A preferred anti-affinity needs no such label.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_operator import names

@@ -4,8 +4,6 @@ The job's pods lack the cluster label, which would put them behind the Services 
 disruption budget. Each cluster saves into its own directory, so clusters can share a volume.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

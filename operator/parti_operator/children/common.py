@@ -5,8 +5,6 @@ field that was dropped from the desired object. The hash changes in that case, s
 applied again and server-side apply removes the field.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ Secrets without an apply, and the StatefulSet controller creates claims from an 
 So these objects carry a copy of the field in an annotation, which is absent while it is empty.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

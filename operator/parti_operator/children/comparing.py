@@ -13,8 +13,6 @@ Every pass compares every child, so types are checked against `dict` and `list`;
 classes take 50% longer. A field that is no longer desired shows in the spec hash (see `common`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -12,8 +12,6 @@ hash. Only a cluster's first ConfigMap has the plain name, which existing pods m
 keys. Pass new settings as `PARTI_*` variables, which it ignores.
 """
 
-from __future__ import annotations
-
 import json
 from functools import lru_cache
 from typing import Any

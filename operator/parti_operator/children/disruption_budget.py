@@ -8,8 +8,6 @@ An evicted voter gives its vote to a learner if it can. That may fail, so the bu
 on it. Any member may come to vote, so the budget selects all pods.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_operator import names

@@ -7,8 +7,6 @@ SIGTERM only after the application has exited, and the application's preStop hoo
 drain.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_common.formats.entity_calls import HOST_SECRET_VARIABLE

@@ -7,8 +7,6 @@ A pod template asks for this with `parti.dev/mesh`. It is not the default, becau
 override the mesh's own lists of ports and take the traffic out of the mesh's encryption.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

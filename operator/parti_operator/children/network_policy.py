@@ -12,8 +12,6 @@ An HTTP worker and the server behind a gateway are closed to all, since a direct
 bypass the key's owner. Only an entry in `service.ports` opens that port.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from itertools import pairwise
 from typing import Any

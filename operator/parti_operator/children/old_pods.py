@@ -5,8 +5,6 @@ be refused or stay stopped for days, and must not take them from the pods that s
 objects are the record of what those pods need.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from itertools import pairwise

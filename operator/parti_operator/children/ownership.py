@@ -13,8 +13,6 @@ A repair keeps only the managedFields entries of the operator and of subresource
 repeated, even if the API server replaces the removed field with a default.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

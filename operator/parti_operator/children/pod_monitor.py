@@ -1,7 +1,5 @@
 """Build the PodMonitor through which the Prometheus operator scrapes the members. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_operator import names

@@ -4,8 +4,6 @@ The user's fields are kept. The operator adds what the sidecar needs, raises the
 period and fills in omitted fields. `parse` has already rejected conflicts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -6,8 +6,6 @@ image in the template). An operator upgrade never changes the first hash. They a
 pod template, because that would replace the pods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

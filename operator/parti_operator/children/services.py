@@ -8,8 +8,6 @@ gateway takes that port's place. If the Service is of type ClusterIP, it also ex
 admin API (for the CLI's port-forward) and its HTTP port with the metrics.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

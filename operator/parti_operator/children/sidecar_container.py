@@ -8,8 +8,6 @@ It is the first init container: a member votes and stores the log, and must not 
 application's init containers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -10,8 +10,6 @@
   the claims of removed members itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

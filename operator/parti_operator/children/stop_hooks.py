@@ -9,8 +9,6 @@ The server's hook also begins the handover, because the sidecar's own hook has t
 which can take any time on a busy node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -5,8 +5,6 @@ sidecar reloads them at run time. Only the sidecar mounts it, and without `subPa
 updated. The mode has its own ConfigMap, so changing it replaces no pod.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -6,8 +6,6 @@ bundle includes the previous CA, so replicas that learn of a new CA at different
 each other's writes.
 """
 
-from __future__ import annotations
-
 import base64
 import ssl
 import tempfile

@@ -6,8 +6,6 @@ The application starts after the sidecar has joined, and exits before it. There 
 probe: a cluster outage must not remove pods that also do other work from their Service.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final

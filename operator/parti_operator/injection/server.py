@@ -1,7 +1,5 @@
 """The webhook's HTTPS server. Every operator replica runs it, not only the leader."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

@@ -11,8 +11,6 @@ writes follow these rules:
   unknown until the next observation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Protocol

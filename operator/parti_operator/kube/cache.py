@@ -11,8 +11,6 @@ report the deletions that it missed. Invariants:
 The cache may be stale, so irreversible actions are planned from live reads.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple

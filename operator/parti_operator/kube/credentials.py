@@ -5,8 +5,6 @@ so both are configured from here. Tokens expire, so a kubeconfig's exec plugin o
 again periodically.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import ssl

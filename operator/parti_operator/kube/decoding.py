@@ -10,8 +10,6 @@ watch. So each object is decoded by itself, and a large one field by field:
 - `spec.items` stays JSON text, which `read_items` parses when it changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

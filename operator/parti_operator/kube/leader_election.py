@@ -13,8 +13,6 @@ The election only keeps replicas from interfering with each other. Actions that 
 twice are also guarded by UIDs, resource versions and the cluster's Raft log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Nodes are the only objects whose number does not depend on the PartiClusters. Ku
 5,000 of them, which as whole objects would exceed the operator's memory limit.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Final
 

@@ -4,8 +4,6 @@ Trimmed objects from the cache and live objects give the same values. A missing 
 Kubernetes default and is never an error, since a new object has no status yet.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

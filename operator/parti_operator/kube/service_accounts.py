@@ -5,8 +5,6 @@ has no manager, so an apply without the account would keep it, and pods would ke
 The fields are added only to the request, so that they change no hash of a template.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_operator.kube.api import Object

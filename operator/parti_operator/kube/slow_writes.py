@@ -6,8 +6,6 @@ lost: a webhook's delay varies, and the API server refuses some requests before 
 So several attempts may take effect, and every write is idempotent or has a precondition.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine

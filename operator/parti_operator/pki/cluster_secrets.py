@@ -7,8 +7,6 @@ A Secret that holds another tool's certificate is never written, even if the ope
 it. If pods mount it, they move to a new Secret from the same CA, which needs no step to plaintext.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The TLS identity that the operator presents to each sidecar."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property

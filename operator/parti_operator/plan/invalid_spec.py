@@ -4,8 +4,6 @@ A running cluster is left as it is, and the rest of its status is kept. `upkeep`
 actions that still run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ The operator withdraws its own drains and cordons, renews certificates, and prot
 None of this reads the spec, which may be a placeholder, or replaces a pod.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from parti_operator.actions import Action, ApplyChild, SetIntent, WriteCertificate

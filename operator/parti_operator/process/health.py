@@ -5,8 +5,6 @@ from startup at first, which allows for a slow start). It is ready when its cach
 other operator installation manages its clusters. A standby replica is as ready as the leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

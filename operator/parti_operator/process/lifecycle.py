@@ -6,8 +6,6 @@ wait for running ones, release the Lease, stop the watches. If the Lease is lost
 the process exits at once with an error. All state is in Kubernetes, so a new process can resume.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

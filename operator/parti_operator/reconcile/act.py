@@ -7,8 +7,6 @@ A late eviction or deletion continues only while a new observation leads to it a
 not notice that another voter has died meanwhile, and a disruption budget notices that late.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager

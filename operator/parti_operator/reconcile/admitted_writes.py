@@ -4,8 +4,6 @@ The records are kept only in memory. A new operator writes each such object once
 nothing unless the webhook has changed.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 

@@ -14,8 +14,6 @@ A rejected claim is repeated after `AGAIN_MS`. The two fields are the only persi
 restarted operator simply claims again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

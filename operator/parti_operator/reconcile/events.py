@@ -6,8 +6,6 @@ progress of a long roll cannot hide one. Dropped Events are counted. A rejected 
 retried, because the status is the authoritative record.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime

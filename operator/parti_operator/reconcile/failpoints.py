@@ -5,8 +5,6 @@
 startup; without it, a failpoint costs one comparison.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections import Counter

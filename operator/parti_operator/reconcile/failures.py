@@ -5,8 +5,6 @@ with 500, and an admission webhook may answer with any code. So whatever has fai
 cluster for `LASTING_MS` is reported in its status.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from parti_operator.kube.api import KubeError, Object

@@ -5,8 +5,6 @@ memory. Active slots are marked on the StatefulSets, so no slot is granted until
 been observed once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from parti_operator.kube.cache import ClusterKey

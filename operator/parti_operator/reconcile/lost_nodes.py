@@ -8,8 +8,6 @@ The volumes of a node from which a voter may be evicted are read too, because a 
 bring the pod back.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Both produce an `Observed`, distinguished by `live`. The sidecars are queried in
 observation, and the second reuses their replies while they are fresh.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The StatefulSet controller reports these failures only in Events. They are read 
 missing for `PATIENCE_S`, and then at most every `ASK_AGAIN_S`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterable, Mapping

@@ -8,8 +8,6 @@ of CPU for large items. So those writes of one namespace go one at a time. Toget
 occupy the server until the operator loses its Lease.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext

@@ -1,7 +1,5 @@
 """Parse `spec.backup` and `spec.restore`. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from parti_operator import names

@@ -1,7 +1,5 @@
 """Read `spec.commonMetadata`, the labels and annotations of all children. Pure."""
 
-from __future__ import annotations
-
 from parti_operator import names
 from parti_operator.spec.reading import Section
 from parti_operator.spec.values import CommonMetadata

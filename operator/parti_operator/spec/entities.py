@@ -1,7 +1,5 @@
 """Parse `spec.entities` into the settings of the entity host. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_operator.spec.mounts import read_mounts

@@ -1,7 +1,5 @@
 """Parse and validate `spec.gateway`, and translate it into variables of the sidecar. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

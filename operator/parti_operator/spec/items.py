@@ -1,7 +1,5 @@
 """Parse `spec.items`, with the same validation as the sidecar. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Read the `volumeMounts` of a container that the operator adds. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import PurePosixPath
 from typing import Any

@@ -5,8 +5,6 @@ server stores null. With the empty value restored, the template equals that of t
 so the pods that still have it are not replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import deepcopy
 from typing import Any

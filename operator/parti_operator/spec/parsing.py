@@ -5,8 +5,6 @@ sidecar image, whose default depends on the operator's version, and fields that 
 a later default also reaches existing clusters.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

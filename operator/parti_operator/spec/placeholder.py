@@ -1,7 +1,5 @@
 """A stand-in for an invalid spec, so that its cluster can still be observed. Pure."""
 
-from __future__ import annotations
-
 from parti_operator.spec import values
 
 

@@ -1,7 +1,5 @@
 """The validation errors of a spec, worded for its author."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

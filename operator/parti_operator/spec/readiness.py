@@ -4,8 +4,6 @@ A Service stops sending to an unready pod, but the other sidecars would keep sen
 for its keys. So the sidecar repeats the probe, and gives up its partitions while that fails.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -4,8 +4,6 @@ A spec that would introduce a fault is invalid. If the pods already have that fa
 upgrade of the operator, the cluster is managed as before, and its status has a warning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

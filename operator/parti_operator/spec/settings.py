@@ -5,8 +5,6 @@ produces no variable, so the sidecar's default applies and existing pods stay un
 exception is in `default_settings`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit

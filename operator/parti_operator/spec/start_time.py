@@ -1,7 +1,5 @@
 """Derive from the probes in a pod template how long the application may take to start. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

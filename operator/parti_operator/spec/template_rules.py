@@ -4,8 +4,6 @@ The rest of the template is passed through. Kubernetes itself reports other erro
 unknown field or a missing image.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 

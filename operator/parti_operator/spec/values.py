@@ -4,8 +4,6 @@ Durations are whole milliseconds. A `ClusterSpec` from `parse` is always valid. 
 kept as the user wrote it; `children.pod_template` merges in the operator's additions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -4,8 +4,6 @@
 raised. An unknown outcome is never reported as a failure.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Maps keys to partitions, with the same hash as the sidecars."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from xxhash import xxh3_64_intdigest

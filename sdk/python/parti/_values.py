@@ -1,7 +1,5 @@
 """The SDK's public value types: messages, replies, counters and partition locations."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 from collections.abc import Mapping

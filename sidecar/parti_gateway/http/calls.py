@@ -4,8 +4,6 @@ Blocks are encoded without a dynamic table, so one gateway encodes a block and t
 it unparsed.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The chunked transfer coding (RFC 9112, section 7.1). Chunk extensions are dropped."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ The gateway parses HTTP/1.1 itself, because llhttp refuses forms that a proxy mu
 unknown methods and repeated lengths, and does not report where a message ends.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

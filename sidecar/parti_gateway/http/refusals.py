@@ -1,7 +1,5 @@
 """The responses that the gateway gives itself. Each one closes the client's connection."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Final
 

@@ -4,8 +4,6 @@ No byte of a client's framing reaches the server: the head is rebuilt from the p
 chunked body is encoded again. So the server cannot find a request that the gateway did not route.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

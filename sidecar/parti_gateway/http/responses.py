@@ -1,7 +1,5 @@
 """Reads the server's response, and writes it again with the framing that the client needs."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

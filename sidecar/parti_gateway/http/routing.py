@@ -5,8 +5,6 @@ decoded before matching, and a spelling is refused if common servers would find 
 keys in it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Tracks the frame boundaries of a WebSocket, so that a Close frame can be put between two."""
 
-from __future__ import annotations
-
 from typing import Final
 
 CLOSE_1012: Final = b"\x88\x02\x03\xf4"  # "service restart": the client should connect again

@@ -5,8 +5,6 @@ which older versions ignore. A new kind of frame or stream needs a feature, whic
 their `Hello`. `VERSION` cannot change, because released gateways compare it for equality.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -5,8 +5,6 @@ to close their links, and rejects their requests until they have. An origin repe
 request, whereas one that meets a closed link has an unknown outcome.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

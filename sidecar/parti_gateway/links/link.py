@@ -4,8 +4,6 @@ Requests for this member's own partitions use a pair of `LocalLink`s. So both ca
 code, and an end of a stream never gets a frame while it is sending.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable

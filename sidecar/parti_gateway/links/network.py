@@ -1,7 +1,5 @@
 """How links are dialled and accepted. The sidecar's package provides the form with TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A link that loses its packets, as after a firewall has forgotten the connection,
 streams. Its open streams stay until the kernel gives up, so a short outage closes no WebSocket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A link to another member, over TCP or TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

@@ -1,7 +1,5 @@
 """The connections of clients: one request at a time, with a timeout in every state."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from typing import Final, cast

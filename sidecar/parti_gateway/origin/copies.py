@@ -5,8 +5,6 @@ again from its copy. Dropping a copy ends no call, so the copies have their own 
 oldest go first: a server refuses a call soon after its start, or never.
 """
 
-from __future__ import annotations
-
 from parti_gateway.limits import COPIES_BYTES_MAX, COPY_BYTES_MAX
 
 

@@ -1,7 +1,5 @@
 """Sends each request to its owner's link, or holds it until there is an owner."""
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from parti_common.net.backoff import Schedule

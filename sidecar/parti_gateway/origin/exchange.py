@@ -5,8 +5,6 @@ After an unknown outcome, only a safe method without a body is repeated, and onl
 The request itself may be what kills servers, so the second server that is lost with it is the last.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final, Protocol
 

@@ -8,8 +8,6 @@ A closed window is back pressure, however long it lasts: gRPC libraries reopen t
 application has read megabytes. The connection's pings detect a client that is gone.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from parti_gateway import spans

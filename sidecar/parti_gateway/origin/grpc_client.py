@@ -1,7 +1,5 @@
 """The HTTP/2 connections of gRPC clients. A `Client` hands its socket over at the preface."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable

@@ -6,8 +6,6 @@ gRPC clients get GOAWAY instead. Requests that are running then may continue unt
 the member's drain.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """The gateway's copy of the table. It may be stale: the owner checks every request's epoch."""
 
-from __future__ import annotations
-
 from xxhash import xxh3_64_intdigest
 
 from parti_gateway.control import TableRows

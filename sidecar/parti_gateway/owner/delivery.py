@@ -7,8 +7,6 @@ A server may answer before it has read the body. Unless that answer is an error,
 open, and in its epoch, until the whole body is written or the server closes.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from parti_gateway import spans

@@ -1,7 +1,5 @@
 """What the owner's end of every stream has, whether it carries HTTP/1.1 or a gRPC call."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import Protocol
 

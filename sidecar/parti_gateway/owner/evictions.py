@@ -4,8 +4,6 @@ The DELETE, or the call of a gRPC method, travels as a stream on the local link,
 gate like any request.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from dataclasses import dataclass, field
 

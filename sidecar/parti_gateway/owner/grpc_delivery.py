@@ -5,8 +5,6 @@ declared it unprocessed. The connection checks the lease for every write and rea
 of the server is back pressure, however long it lasts.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_gateway import spans

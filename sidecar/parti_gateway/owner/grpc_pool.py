@@ -11,8 +11,6 @@ Sharing needs three rules beyond those of the gate:
 The server is never pinged, because grpc-go's closes a connection for that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

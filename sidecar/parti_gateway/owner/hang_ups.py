@@ -4,8 +4,6 @@ An overloaded queue that starts its oldest request does so just before that clie
 answers none. The estimate exists only after that has happened several times in a row.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import Final
 

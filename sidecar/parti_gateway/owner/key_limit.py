@@ -6,8 +6,6 @@ the requests that were held back wait here for the rest of their `wait_ms`. Unti
 of the key wait behind them, unless the key has had no open stream in between.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

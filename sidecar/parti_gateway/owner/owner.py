@@ -1,7 +1,5 @@
 """Accepts streams from origins, and closes them when their epoch or the lease ends."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """The connections to the local server. Each carries one request at a time, or one WebSocket."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import suppress

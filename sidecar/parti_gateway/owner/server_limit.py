@@ -8,8 +8,6 @@ stay idle. If its client stays, it returns to the queue and may wait for the who
 so that a wrong estimate delays it but does not refuse it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ members' disks also with each term that fails. It is back to normal once a leade
 entry. Raft's safety depends on no timeout, and neither do leases depend on this one.
 """
 
-from __future__ import annotations
-
 FAILED_TERMS_IGNORED = 1  # a split vote happens on healthy disks too
 TICKS_PER_WRITING_TICK = 3  # this member's sync, another member's, and a margin
 DELAY_TIMEOUTS_MAX = 32  # the longest delay, in election timeouts

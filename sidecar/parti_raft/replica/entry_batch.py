@@ -4,8 +4,6 @@ Little-endian: the number of commands, the length of each, then the commands one
 empty entry that a new leader writes holds none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from struct import Struct, error
 

@@ -6,8 +6,6 @@ would only lengthen the outage. A false alarm is harmless: members that still he
 the pre-vote (Raft thesis, section 9.6).
 """
 
-from __future__ import annotations
-
 from parti_raft.raw_node import RawNode
 from parti_raft.types import NO_MEMBER, MemberId
 

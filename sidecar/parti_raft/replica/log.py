@@ -1,7 +1,5 @@
 """The stable log as a replica keeps it in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from parti_raft.replica.values import ReplicaLimits, RestoredState

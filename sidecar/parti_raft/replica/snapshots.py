@@ -8,8 +8,6 @@ A finished snapshot is written to disk if it was taken to compact the log, and i
 members if any has requested it. It is kept only briefly, because it uses memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from io import BytesIO

@@ -1,7 +1,5 @@
 """Values that go in and out of a replica, and its limits."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Sequence
 from enum import Enum
 from typing import Protocol

@@ -4,8 +4,6 @@ The two differ only in which responses they count: a candidate ignores late resp
 pre-vote.
 """
 
-from __future__ import annotations
-
 from parti_raft.core import Core
 from parti_raft.errors import DropReason, ProposalDropped
 from parti_raft.quorum import VoteResult

@@ -1,7 +1,5 @@
 """Campaigns and votes (Raft sections 5.2 and 5.4.1; pre-vote: thesis section 9.6)."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from parti_raft.core import Core

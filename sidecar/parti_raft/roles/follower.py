@@ -1,7 +1,5 @@
 """A follower: it takes entries, heartbeats and snapshots from its leader and forwards requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

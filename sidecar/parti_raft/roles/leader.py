@@ -3,8 +3,6 @@
 A `PeerHandler` gets the sender's progress; messages from senders without progress are ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from parti_raft.confchange import as_v2, decode_conf_change

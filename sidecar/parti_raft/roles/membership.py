@@ -1,7 +1,5 @@
 """Switch to another configuration, when a change is applied or a snapshot restored."""
 
-from __future__ import annotations
-
 from parti_raft.changer import Changer
 from parti_raft.confchange import ConfChangeV2
 from parti_raft.core import Core

@@ -5,8 +5,6 @@ commit index may be behind, and only after it has proved that it still leads. Th
 leader that votes alone, too: after a restart it knows no more than the commit index on its disk.
 """
 
-from __future__ import annotations
-
 from parti_raft.config import ReadOnlyOption
 from parti_raft.core import Core
 from parti_raft.errors import DropReason, ReadDropped

@@ -1,7 +1,5 @@
 """What a leader sends to the members: entries, snapshots, heartbeats."""
 
-from __future__ import annotations
-
 from parti_raft.core import Core
 from parti_raft.errors import CompactedError, SnapshotUnavailableError
 from parti_raft.progress import Progress, ProgressState

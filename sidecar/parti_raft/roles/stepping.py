@@ -5,8 +5,6 @@ term that has not begun); messages of an earlier term are ignored or answered so
 learns of the later term. Terms never fall.
 """
 
-from __future__ import annotations
-
 from parti_raft.core import Core
 from parti_raft.errors import ProposalDropped
 from parti_raft.roles import candidate, elections, follower, leader

@@ -5,8 +5,6 @@ reading pauses while a complete request is queued. Whenever the connection waits
 has a `deadline`, which the server checks periodically.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

@@ -5,8 +5,6 @@ async def serve(request):
     yield events.event({"n": 1})
 """
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 import msgspec

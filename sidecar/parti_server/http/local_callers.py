@@ -1,7 +1,5 @@
 """Decide whether an HTTP request comes from a program on this machine."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from ipaddress import IPv6Address, ip_address
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Parse URL query strings. Invalid values raise PartiError."""
 
-from __future__ import annotations
-
 from urllib.parse import unquote_plus
 
 from parti_shard.errors import Reason, refuse

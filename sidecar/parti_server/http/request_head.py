@@ -5,8 +5,6 @@ Unlike h11, this parser refuses folded lines, repeated lengths and a length besi
 may read them differently, and so find another end of the request.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from http import HTTPStatus

@@ -4,8 +4,6 @@ Parsing stops at the first invalid or oversized request. `refusal` then holds it
 sent after the responses to the earlier requests.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable

@@ -12,8 +12,6 @@ Invariants:
   continues.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -1,7 +1,5 @@
 """Defines settings as the fields of a dataclass, for the sidecar and the entity host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import MISSING, Field, field
 from typing import Any

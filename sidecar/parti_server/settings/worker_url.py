@@ -4,8 +4,6 @@ Only local addresses are accepted: messages travel in plain text, and a refused 
 that the application's process is gone.
 """
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 import msgspec

@@ -10,8 +10,6 @@ outcome is retried only if the write belongs to a client session, which deduplic
 write waits until its deadline and then fails with an unknown outcome.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field

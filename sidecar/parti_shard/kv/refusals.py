@@ -1,7 +1,5 @@
 """The reason and message that a client gets for each refusal by the store."""
 
-from __future__ import annotations
-
 from parti_kv import limits
 from parti_kv.values import Status
 from parti_shard.errors import Executed, Failure, Reason

@@ -8,8 +8,6 @@ just renewed. So a session and its locks last at least as long as its client ass
 protect against what a client does after that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from parti_kv.store import KvStore

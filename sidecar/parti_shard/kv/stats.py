@@ -4,8 +4,6 @@ A batch is counted at once when its outcome is known, which keeps the cost per o
 the accepting member counts a request, so the sum over all members is the cluster's total.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field

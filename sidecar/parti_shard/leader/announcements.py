@@ -4,8 +4,6 @@ An announcement names the target and leaves the partition OWNED, so that its own
 moment (`owner/quiet_moves.py`). A new leader counts the patience from its own start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from itertools import takewhile

@@ -15,8 +15,6 @@ release is accepted only from the session that owns the partition under exactly 
 member repeats it in its renewals until its table shows that the epoch has ended.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet

@@ -1,7 +1,5 @@
 """Debounce bursts of events, with an upper bound on the delay."""
 
-from __future__ import annotations
-
 
 class Coalescing:
     """Becomes due `quiet_ms` after the last event, or `longest_ms` after the first if earlier."""

@@ -1,7 +1,5 @@
 """The text of `parti explain`: which member owns a partition, and why."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 

@@ -5,8 +5,6 @@ All its state is cleared when leadership is lost. The coordinator's commands ent
 term in which they were decided, or never: the replica drops queued proposals when it steps down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from parti_kv.store import KvStore

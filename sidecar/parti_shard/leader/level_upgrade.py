@@ -9,8 +9,6 @@ leader's frames carry the elapsed time, and the next leader continues from it. T
 only if all members stop at once.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from parti_shard.ids import MemberId

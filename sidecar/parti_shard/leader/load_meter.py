@@ -1,7 +1,5 @@
 """Messages per partition as members report them, smoothed over windows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from parti_shard.ids import PartitionId

@@ -5,8 +5,6 @@ the command is rejected or dropped, or after a deadline. Proposing it again is h
 every command names the epoch that it expects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from itertools import takewhile
 

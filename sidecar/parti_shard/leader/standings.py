@@ -1,7 +1,5 @@
 """The members' latest reports, and the placement standings that the leader derives from them."""
 
-from __future__ import annotations
-
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.leases.lease import LeaseKeeper
 from parti_shard.placement.eligibility import Report, Standing, judge, receivers

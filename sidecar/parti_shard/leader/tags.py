@@ -1,7 +1,5 @@
 """The tags under which the replica reports the outcomes of the leader's proposals and reads."""
 
-from __future__ import annotations
-
 import msgspec
 
 from parti_shard.ids import MemberId

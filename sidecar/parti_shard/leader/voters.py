@@ -13,8 +13,6 @@ whereas the old leader can renew leases without any disk. So a stalled leader fi
 entry, and hands over only when the others have committed it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

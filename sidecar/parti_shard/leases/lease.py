@@ -22,8 +22,6 @@ rounded down and must be *below* its end, so its true length is never exceeded. 
 rounded up and begins one ms late, because the true receipt may lie up to 1 ms after its reading.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from struct import Struct

@@ -1,7 +1,5 @@
 """What a member announces about itself."""
 
-from __future__ import annotations
-
 import msgspec
 
 from parti_shard.levels import NEWEST_LEVEL

@@ -3,8 +3,6 @@
 The storage reports the duration of a sync only when it ends, so it cannot report one that hangs.
 """
 
-from __future__ import annotations
-
 from parti_shard.member.effects import Event
 
 REPORTED_FROM_MS = 2_000  # a stall of this length is logged, and listed as a problem

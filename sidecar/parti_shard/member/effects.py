@@ -5,8 +5,6 @@ and snapshots. Nothing in `frames` depends on a job of the same batch being dura
 holds such messages back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 import msgspec

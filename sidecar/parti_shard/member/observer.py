@@ -4,8 +4,6 @@ An observer makes no decisions. It may only replace a header's value with one of
 Without observers, the cost per frame is iterating over an empty list.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 

@@ -4,8 +4,6 @@ The leader decides (`leader/voter_rules.py`). The member sees only its table, wh
 lags or is shutting down looks like any other, so its wait needs a deadline.
 """
 
-from __future__ import annotations
-
 from parti_raft.types import ConfState
 from parti_shard.ids import MemberId
 from parti_shard.leader.voter_rules import VOTERS_DESPITE_DEATHS

@@ -1,7 +1,5 @@
 """The settings that the pure `Member` needs."""
 
-from __future__ import annotations
-
 import msgspec
 
 from parti_kv.limits import STORE_BYTES_MAX

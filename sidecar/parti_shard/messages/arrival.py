@@ -5,8 +5,6 @@ passes from the origin to the intake without a frame. Constructors set every fie
 they run once per message.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import TYPE_CHECKING, Final
 

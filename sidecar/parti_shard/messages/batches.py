@@ -7,8 +7,6 @@ are remaining milliseconds at the moment the batch is made.
 
 # ruff: noqa: FBT001, FBT002, PLR0913, PLR0917 - a constructor takes the fields of its frame
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -4,8 +4,6 @@ Answers are buffered in the parallel lists that become the next frame, so taking
 size copies nothing.
 """
 
-from __future__ import annotations
-
 from typing import Final, NewType
 
 from parti_shard.errors import Executed, Failure, Reason

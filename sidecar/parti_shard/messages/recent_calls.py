@@ -9,8 +9,6 @@ The window ends at the last answer and not at the present, so that a pod with li
 not look healthy between two failures. Only hashes of keys are kept.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ A worker sheds the messages that wait in it. But if its credits limit how many h
 whole backlog waits in sidecars, and each message would reach its handler just before its deadline.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final, NamedTuple
 

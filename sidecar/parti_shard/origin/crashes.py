@@ -4,8 +4,6 @@ A caller that repeats a call itself, as entities' callers do, sends a new messag
 attempts are matched by key and payload. That is a guess, and therefore changes no outcome.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import xxhash

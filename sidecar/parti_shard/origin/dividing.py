@@ -5,8 +5,6 @@ anything in the children's lanes. So parent and children pause until the parent'
 Its parked messages then move to the lanes of their keys, in sequence order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from parti_shard.ids import PartitionId

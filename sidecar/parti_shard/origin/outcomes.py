@@ -1,7 +1,5 @@
 """Complete a client's message: deliver its outcome and remove it from the in-flight state."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from parti_shard.errors import Executed, Failure, Reason

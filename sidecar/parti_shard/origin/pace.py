@@ -13,8 +13,6 @@ which each partition gets only a little. Clients that read share as much again a
 reserves, because with large answers a few slow partitions would fill that quarter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -7,8 +7,6 @@ window has already counted it; that adds at most one window per partition.
 The backlog of a client with very many messages has separate limits; see `backlog_from`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from operator import attrgetter

@@ -6,8 +6,6 @@ reserve refuses slow keys, which spares the neighbours of a hot key. The second 
 partitions, because a slow member may get a new key with every message.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_shard.errors import Executed, Failure, Reason

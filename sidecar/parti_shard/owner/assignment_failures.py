@@ -10,8 +10,6 @@ includes a process that exits before reaching the failure threshold: when an HTT
 request fails first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Describes how a worker went away, for the owner and for the sidecar's history of workers."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 import msgspec

@@ -8,8 +8,6 @@ half of the members in service whatever their checks say.
 None of this affects G1: an owner may release its epochs at any time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

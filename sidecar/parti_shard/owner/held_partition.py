@@ -14,8 +14,6 @@ A worker may release an epoch without starting it. The partition gets a new epoc
 GRANTED during a backoff before it is assigned again, because every epoch costs a log entry.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from enum import IntEnum
 from typing import Final

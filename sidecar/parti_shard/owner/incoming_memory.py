@@ -5,8 +5,6 @@ epoch plus one is the assigned epoch. `memory.py` explains why. The check happen
 assignment is sent, so memory never reaches a worker that may have served the epoch already.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Finds the partitions that a worker may be loading, one of which may be why it is lost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

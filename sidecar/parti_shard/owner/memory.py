@@ -5,8 +5,6 @@ under `e` afterwards. Each grant raises the epoch by one, so the memory is curre
 and for no other. That holds even if the old owner dies after sending it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from parti_shard.errors import MalformedFrameError

@@ -4,8 +4,6 @@ Such a mistake breaks no guarantee, but it stops partitions at a member that loo
 sidecar cannot tell a missing answer from slow work, so each text names both causes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_shard.ids import Epoch, PartitionId

@@ -5,8 +5,6 @@ was cut off. The release is reported to the leader only when the transfer has en
 is over, because the grant would otherwise overtake the memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 

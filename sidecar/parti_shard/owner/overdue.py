@@ -3,8 +3,6 @@
 Nothing can end such a handler from outside, and the messages behind it fail. So it is named.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_shard.ids import PartitionId

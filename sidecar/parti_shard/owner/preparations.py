@@ -4,8 +4,6 @@ Preparing grants nothing and proves nothing, so every failure only means that th
 without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 

@@ -5,8 +5,6 @@ that were far back in a queue at that time have not begun, unless that queue mov
 others are suspects. A wrong estimate costs one more crash or one repeat less, and no guarantee.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from parti_shard.messages.arrival import Arrival

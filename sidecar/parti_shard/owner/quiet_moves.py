@@ -9,8 +9,6 @@ None of this affects G1: an owner may release an epoch at any time, and the lead
 partition only after a release or an expiry.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from itertools import takewhile

@@ -4,8 +4,6 @@ The owner counts messages itself. The worker reports handler time and charges, w
 and the policy's `load_by` selects one of the three.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from typing import Final
 

@@ -5,8 +5,6 @@ memory. A stream whose chunk cannot be relayed fails at once. So the chunks that
 are a prefix without gaps, and a success is never reported after a missing chunk.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason

@@ -6,8 +6,6 @@ confirmed it, or has stopped, or when that copy has ended (G1). Later leases do 
 they reach the worker behind the cancellation, or not at all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from parti_shard.ids import Epoch, PartitionId, WorkerId

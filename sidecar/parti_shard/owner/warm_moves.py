@@ -4,8 +4,6 @@ The owner reports the events of its worker. The driver makes the calls to other 
 lists, and reviews that list whenever the destination `MOVE_CALLS` is dirty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from parti_shard.ids import Epoch, MemberId, PartitionId

@@ -9,8 +9,6 @@ The exception is a displaced partition (see `returns`). It goes back to its form
 member's quota has room, and is otherwise the first that its current owner gives up.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

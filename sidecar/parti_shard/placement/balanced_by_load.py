@@ -13,8 +13,6 @@ Each partition weighs its load plus a tenth of the mean, so that idle partitions
 addition is at least `IDLE_MESSAGES`, so that random light traffic moves nothing.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right, insort
 from heapq import heapify, heapreplace, nlargest
 

@@ -6,8 +6,6 @@ narrower than for measured load. Every move leaves both members lighter than the
 placement converges and never oscillates.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Decide whether each member may receive, keep or must give up partitions, and why."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import IntEnum
 

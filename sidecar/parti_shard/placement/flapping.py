@@ -5,8 +5,6 @@ more harm than one that stays away. One loss costs nothing, because a crash is a
 and a graceful stop loses no lease. Each leader counts the losses that it has seen itself.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from parti_shard.ids import MemberId, SessionId

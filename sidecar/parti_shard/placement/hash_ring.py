@@ -5,8 +5,6 @@ The bounded variant weights the points by capacity, and skips a member that alre
 share, so that chance cannot overload a member.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from struct import Struct
 

@@ -1,7 +1,5 @@
 """Compute the required moves from the table and the members' standings, also for dry runs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 

@@ -8,8 +8,6 @@ While a member is away, the others are evened out with its partitions rather tha
 which would have no reason to move back.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

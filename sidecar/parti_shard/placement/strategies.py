@@ -5,8 +5,6 @@ partitions go to their member and the others are placed around them. The coordin
 and how fast to act on the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Frames between members for the key-value store. `member_frames` assigns their kind bytes."""
 
-from __future__ import annotations
-
 from struct import Struct
 
 import msgspec

@@ -5,8 +5,6 @@ followed by the store's chunks. The snapshot that founded a cluster before 0.5 h
 and leaves the store empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain
 from struct import Struct

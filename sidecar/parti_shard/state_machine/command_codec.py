@@ -6,8 +6,6 @@ followed by the commands, each a kind byte and fixed-width fields. Most are gran
 apply part of an entry that other members apply whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from struct import Struct
 from typing import Any

@@ -11,8 +11,6 @@ The caller must keep members of the old quorum out of the new one (`Identity.inc
 in every handshake).
 """
 
-from __future__ import annotations
-
 from parti_kv.store import KvStore
 from parti_raft.replica.replica import Replica
 from parti_raft.replica.values import ReplicaLimits, RestoredState

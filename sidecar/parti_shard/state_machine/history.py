@@ -4,8 +4,6 @@ Any member can use them to explain since when and why a partition has its owner,
 restarts.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 An invalid policy is rejected as a whole, with all its errors listed. Values are never clamped.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 import msgspec

@@ -7,8 +7,6 @@ new cluster's counters start at that time. It stays below 2^53 until the year 22
 in a signed 64-bit column, and in the doubles of JavaScript and Lua.
 """
 
-from __future__ import annotations
-
 from io import BytesIO
 
 from msgspec.structs import replace

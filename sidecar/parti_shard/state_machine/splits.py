@@ -6,8 +6,6 @@ be divided by itself. Until it is, its children are *unborn*: they have a number
 no owner.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from parti_shard.ids import Epoch, PartitionId

@@ -17,8 +17,6 @@ ended before its session expires, and that an owner has released a partition bef
 again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from hashlib import blake2b
 from typing import Any

@@ -4,8 +4,6 @@ Equal tables give equal bytes (members and pins are sorted), so a digest can com
 decoded table is checked as a whole; a damaged snapshot is rejected, never repaired.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import pairwise
 from struct import Struct

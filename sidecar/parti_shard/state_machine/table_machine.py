@@ -5,8 +5,6 @@ of its commands' outcomes. A member that cannot read a committed batch must stop
 propagates from `apply` and terminates the process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from parti_raft.confchange import ChangeType, ConfChange, as_v2

@@ -1,7 +1,5 @@
 """The data of the replicated table, and its invariants."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final
 

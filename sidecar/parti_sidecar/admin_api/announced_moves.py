@@ -1,7 +1,5 @@
 """Finds out from a partition's owner what its announced move waits for, for `parti explain`."""
 
-from __future__ import annotations
-
 from parti_shard.ids import PartitionId
 from parti_shard.leader.explain import explain_wait
 from parti_shard.member.member import Member

@@ -4,8 +4,6 @@ Members report only the partition numbers to the leader. The error texts are fet
 members on demand.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ Freezing the state copies only references. Each chunk is encoded when the caller
 the member keeps running and never holds the whole file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator

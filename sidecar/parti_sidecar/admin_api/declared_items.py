@@ -4,8 +4,6 @@ An item's marker key is written and deleted in the same transaction as the item.
 completes an interrupted one, and items without a marker are never removed.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

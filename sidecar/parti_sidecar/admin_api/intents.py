@@ -5,8 +5,6 @@ decision is still free of races. Changes take turns, and each checked one first 
 log, because a change whose caller has given up may still commit.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

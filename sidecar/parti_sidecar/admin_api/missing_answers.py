@@ -1,7 +1,5 @@
 """Asks a partition's recent owners which answer their worker owes, for `parti explain`."""
 
-from __future__ import annotations
-
 import asyncio
 
 from parti_shard.ids import MemberId, PartitionId

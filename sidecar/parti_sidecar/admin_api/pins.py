@@ -1,7 +1,5 @@
 """Finds out whether a member can take a partition that was pinned to it, for `Move`."""
 
-from __future__ import annotations
-
 from parti_shard.ids import MemberId, PartitionId
 from parti_shard.member.member import Member
 from parti_shard.placement.eligibility import receivers

@@ -4,8 +4,6 @@ A member reports a lost worker to the leader only after a grace period, because 
 partitions. Users who list the members should see the loss at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

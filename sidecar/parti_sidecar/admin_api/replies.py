@@ -4,8 +4,6 @@ Any member can build them from its own table. Only the leader knows the others' 
 and last contact; on other members those fields are marked as unknown.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from parti_proto import admin_pb2, app_pb2

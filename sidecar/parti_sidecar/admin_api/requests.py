@@ -1,7 +1,5 @@
 """Validates admin requests and converts them to domain values; bad arguments raise PartiError."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from contextlib import suppress

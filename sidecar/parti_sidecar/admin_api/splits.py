@@ -1,7 +1,5 @@
 """Preconditions of a split. A split cannot be undone, so it is refused in case of doubt."""
 
-from __future__ import annotations
-
 import asyncio
 
 from parti_shard.errors import Reason, refuse

@@ -4,8 +4,6 @@ To the leader, a member that has given up its partitions merely has no worker. T
 from the member on demand.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from parti_proto import admin_pb2

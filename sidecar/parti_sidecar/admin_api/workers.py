@@ -1,7 +1,5 @@
 """Collects the answer to `Router.ListWorkers` from the members that own partitions."""
 
-from __future__ import annotations
-
 import asyncio
 
 from parti_proto import app_pb2

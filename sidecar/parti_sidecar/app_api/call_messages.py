@@ -1,7 +1,5 @@
 """Builds the message that arrives by a unary gRPC call."""
 
-from __future__ import annotations
-
 import grpc.aio
 
 from parti_common.formats.headers import encode_headers

@@ -1,7 +1,5 @@
 """Reads one streamed reply inside the sidecar, for `Router.Stream` and the HTTP API."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Self
 

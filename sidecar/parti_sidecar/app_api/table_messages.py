@@ -5,8 +5,6 @@ delayed. The result may include changes made meanwhile, but carries the index fr
 slice, so a watcher misses no change.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 

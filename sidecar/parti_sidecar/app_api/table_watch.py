@@ -4,8 +4,6 @@ Changed partitions accumulate in a set during a write, so the latest state is al
 limit the set is dropped and the whole table is sent, which bounds a slow watcher's memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -5,8 +5,6 @@ outcome. The router's per-stream limit on unanswered messages applies to all of 
 it settles every message by its deadline.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """A single message and its reply, apart from the compiled `unary_sends.py`."""
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -1,7 +1,5 @@
 """Parse the `tracing_endpoint` setting."""
 
-from __future__ import annotations
-
 from urllib.parse import SplitResult, urlsplit
 
 import msgspec

@@ -5,8 +5,6 @@ gRPC limit is the higher one, so that excess clients are refused at the stream, 
 reason. gRPC can only close the connection.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 STREAMS_MAX = 1_024

@@ -1,7 +1,5 @@
 """The consistency checks of the gateway's settings. Each returns an error message or None."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from ipaddress import ip_address
 

@@ -1,7 +1,5 @@
 """Groups the sidecar's settings under headings, for `--help` and for the manual."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 from typing import Final
 

@@ -12,8 +12,6 @@ client that writes one value after the other thus causes one frame per write and
 Missed ticks are not replayed after a pause, which would fire several election timeouts at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Read-only views of the member's state for the status page and for metrics."""
 
-from __future__ import annotations
-
 from parti_shard.ids import NO_MEMBER, MemberId
 from parti_shard.member.member import Member
 from parti_shard.placement.eligibility import Standing

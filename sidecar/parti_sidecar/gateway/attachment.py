@@ -1,7 +1,5 @@
 """Attaches the gateway to the router as its worker, and relays between router and process."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence

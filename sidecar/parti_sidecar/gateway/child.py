@@ -1,7 +1,5 @@
 """Starts one gateway process, talks to it, and kills it if it hangs."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -9,8 +9,6 @@ deadlines of the router and of a drain allow. So it takes no time from that hook
 responses or from the moves that follow.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final

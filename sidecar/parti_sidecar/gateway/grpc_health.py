@@ -1,7 +1,5 @@
 """Checks a gRPC server with the standard health service, since it would refuse a GET."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Turns the gateway's reports into metrics, spans, and figures for the live page."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The sidecar's own requests to the gateway's server: health checks and the partitions' hooks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ The sidecar owns the listening sockets. So their ports survive a restart of the 
 that connect meanwhile wait in the accept queue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable

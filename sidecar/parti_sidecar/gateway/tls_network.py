@@ -1,7 +1,5 @@
 """Links with mutual TLS, under the sidecar's modes, roles and renewals. Runs in the gateway."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

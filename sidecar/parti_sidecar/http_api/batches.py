@@ -4,8 +4,6 @@ An invalid line fails the whole request before anything is sent, so the sender c
 resend everything. Once the request is accepted, each message has its own outcome.
 """
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from typing import Annotated

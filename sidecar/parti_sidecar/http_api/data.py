@@ -4,8 +4,6 @@ The port may be open to the network for Kubernetes probes. These routes therefor
 clients, and refuse cross-site requests from a local browser.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import aclosing

@@ -13,8 +13,6 @@ again unless the sidecar is told to stop within `RESUME_S` after the response.
 With `?pause=true`, the response also waits until Services have stopped sending to the pod.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import logging

@@ -5,8 +5,6 @@ kubelet from other callers by its address. Depending on the network plugin, that
 address, or the node's address in the pod's network, which is the pod's default gateway.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import suppress

@@ -10,8 +10,6 @@ and hyphens. Such a header is also sent under an escaped name: `tenant_id` as `t
 `tenant-id` would not do, because some WSGI servers would join both values into one variable.
 """
 
-from __future__ import annotations
-
 import re
 import string
 from collections.abc import Mapping

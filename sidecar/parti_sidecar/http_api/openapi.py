@@ -1,7 +1,5 @@
 """`GET /openapi.json`: the description of the HTTP API, which is kept in `openapi.yaml`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from functools import cache

@@ -5,8 +5,6 @@ A frozen sidecar sends nothing, so the worker must end its background work by it
 request, so its deadline is never later than the sidecar's, however long an event was under way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -11,8 +11,6 @@ A probe answers 200 or 503 with JSON, in which `reasons` lists the unmet conditi
 read the driver's view. The page's assets and events are in `live`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Protocol

@@ -3,8 +3,6 @@
 The router resolves every message by its deadline, so a request needs no timer here.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from http import HTTPStatus
 

@@ -6,8 +6,6 @@
 - `GET /set?key=&value=` and `GET /get?key=`: query-only shortcuts.
 """
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from urllib.parse import unquote_to_bytes
 

@@ -4,8 +4,6 @@ The status waits for the first chunk, so a refusal looks as it does on `/v1/send
 `end` or `error`, gives the outcome.
 """
 
-from __future__ import annotations
-
 from parti_server.http import events, queries
 from parti_server.http.exchange import HttpRequest, Pieces
 from parti_shard.errors import PartiError

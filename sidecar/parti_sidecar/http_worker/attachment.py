@@ -4,8 +4,6 @@ Work is batched in steps. Each step collects the responses that have arrived, re
 router in one frame, fetches the router's output, and sends the next requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -6,8 +6,6 @@ a request has timed out, and any response counts as healthy: one hanging handler
 other partitions' epochs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

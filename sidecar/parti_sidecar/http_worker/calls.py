@@ -1,7 +1,5 @@
 """A request to the HTTP worker, and the epoch that it belongs to."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from parti_sidecar.http_worker.requests import EpochRequests

@@ -4,8 +4,6 @@ Each event's data is one chunk. Two event names are reserved: `error` fails the 
 event's data as text, and `end` marks the end of a response that has no HTTP framing.
 """
 
-from __future__ import annotations
-
 import re
 from codecs import BOM_UTF8
 from collections import deque

@@ -1,7 +1,5 @@
 """One request to the HTTP worker, and the conversion of its response to an `Answer`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from http import HTTPStatus
 

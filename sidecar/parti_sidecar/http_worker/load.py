@@ -1,7 +1,5 @@
 """Measure an HTTP worker's load per partition: time in requests, and the header `Parti-Cost`."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Encode the HTTP requests that the worker receives."""
 
-from __future__ import annotations
-
 from urllib.parse import quote_from_bytes
 
 from parti_server.settings.worker_url import WorkerEndpoint

@@ -12,8 +12,6 @@ A sender's deadline does not abort a request that was already sent. Otherwise on
 would cost the partition its epoch and its in-memory state.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from itertools import islice
 

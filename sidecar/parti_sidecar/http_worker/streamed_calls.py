@@ -5,8 +5,6 @@ once the worker has answered with an event stream: any other handler runs to its
 when a sender's deadline passes.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ one of the `worker_concurrency` places, which the partitions share fairly (G6). 
 messages under overload (G8).
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterator
 from typing import Final

@@ -4,8 +4,6 @@ The member guarantees every request an outcome by its deadline. A refusal raises
 failed comparison is a normal answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import NamedTuple

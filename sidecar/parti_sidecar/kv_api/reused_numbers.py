@@ -7,8 +7,6 @@ In proto3, an unset `seq` is 0. A client that counts from 0 sends that number wi
 must keep working. A client that forgets `seq` sends it with every write.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import OrderedDict
 from collections.abc import Iterator

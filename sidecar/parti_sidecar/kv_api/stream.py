@@ -6,8 +6,6 @@ is built, and the store read, only when the transport takes it. The only flow co
 stream stops reading from a client that has too many open requests or unread answers.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 

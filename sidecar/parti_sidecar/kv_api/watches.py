@@ -1,7 +1,5 @@
 """What watches of keys and locks share over gRPC and HTTP: their limit, start and wake-ups."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager

@@ -12,8 +12,6 @@ that still hand over. So `keep_quorum` holds back the voters that are needed. If
 anyway, a member with no leader and no lease is "stranded": it waits STRANDED_MS and then gives up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -6,8 +6,6 @@ anything else: it stores the new incarnation, which cuts off the old members, wr
 single-voter state, and removes the file. After a crash in between, the next start completes it.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import time

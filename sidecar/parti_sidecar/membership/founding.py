@@ -5,8 +5,6 @@ member cannot tell that it had a cluster, but that cluster keeps dialling its ad
 member listens before it founds one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

@@ -8,8 +8,6 @@ Members with any other kind of address may move freely and are not checked.
 The data directory records its namespace in a file. Only a forced quorum moves it to another one.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A member's initial state: restored from disk, bootstrapped, or empty after a join."""
 
-from __future__ import annotations
-
 import time
 
 from parti_common.version import VERSION

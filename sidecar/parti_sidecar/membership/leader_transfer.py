@@ -6,8 +6,6 @@ during a configuration change. Retries are few, because each failed one blocks p
 election timeout.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Protocol

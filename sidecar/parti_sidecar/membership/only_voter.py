@@ -7,8 +7,6 @@ The voter therefore probes the `join` addresses until one answers, which may be 
 processes with the same list, only the later one finds the other, and the earlier one continues.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """The error with which a removed member exits."""
 
-from __future__ import annotations
-
 REMOVED = (
     "this member was removed from its cluster; empty the data directory, or set "
     "rejoin_after_removal, and it can join as a new one"

@@ -4,8 +4,6 @@ A hanging lookup is awaited for a bounded time and is not started twice, so retr
 late answer is returned the next time that its name is resolved.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

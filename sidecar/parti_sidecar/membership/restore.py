@@ -4,8 +4,6 @@ Without it, `restore_check` keeps a lost cluster from starting empty beside its 
 never restored unasked, because a copied manifest would load another cluster's state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -7,8 +7,6 @@ Failure counters are exported as zero from the start. Prometheus sees no increas
 first appears with a failure, so an alert would miss it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import asdict
 

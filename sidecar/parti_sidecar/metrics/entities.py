@@ -1,7 +1,5 @@
 """What an entity worker reports to its sidecar: its counts, and a problem with its database."""
 
-from __future__ import annotations
-
 import time
 
 from parti_common.formats.entity_calls import (

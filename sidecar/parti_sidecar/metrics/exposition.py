@@ -5,8 +5,6 @@ from the sources. The catalog generates both the exposition and the documentatio
 `parti_` and end with their unit; counters end with `_total`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Read the checkpoints of feeds from the store when metrics are scraped."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from parti_common.formats.checkpoints import (

@@ -1,7 +1,5 @@
 """Counts the named items of each set at scrape time, without reading every item."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from parti_common.formats.items import PREFIX

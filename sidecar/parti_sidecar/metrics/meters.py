@@ -4,8 +4,6 @@ They are read only at scrape time. There are no locks: each meter has one writin
 slightly stale read is harmless.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Adapts the catalog to the Prometheus client library; `scrapes` imports this module lazily."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from http import HTTPStatus
 from itertools import accumulate

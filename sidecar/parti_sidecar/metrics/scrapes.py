@@ -1,7 +1,5 @@
 """Serves `/metrics`, importing the Prometheus client (3 MB) only at the first scrape."""
 
-from __future__ import annotations
-
 import asyncio
 
 from parti_server.http.exchange import Handler, HttpRequest, HttpResponse

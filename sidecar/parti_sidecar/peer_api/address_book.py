@@ -5,8 +5,6 @@ record in the table changes. It also remains after the member is removed, so tha
 notified. An address never identifies a member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from parti_shard.ids import MemberId

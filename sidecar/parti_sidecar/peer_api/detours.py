@@ -3,8 +3,6 @@
 `parti_shard.detours` decides on them, and `detour_driver.py` carries the decisions out.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

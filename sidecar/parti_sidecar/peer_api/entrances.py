@@ -5,8 +5,6 @@ the gateway all share a detour, and none of them knows about tunnels. The ports 
 their callers: they lead only to ports of a member, which checks every connection itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -14,8 +14,6 @@ has answered last time.
 While there is a detour to a member, its loopback address takes the place of all others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Coroutine

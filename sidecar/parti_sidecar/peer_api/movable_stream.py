@@ -13,8 +13,6 @@ connections' own timeouts limit the pause. If the next one ends before the switc
 where it is. If the current one ends, so does the stream.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

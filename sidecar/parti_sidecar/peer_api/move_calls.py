@@ -4,8 +4,6 @@ The calls to one member share a connection that carries nothing else, so that me
 heartbeats. A failed call is not repeated: the partition is paused meanwhile, and can load cold.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine

@@ -3,8 +3,6 @@
 Sending is fire-and-forget for the driver. Links are created on first use and closed by `forget`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -5,8 +5,6 @@ between the two members that talk. It stops reading from one side while the othe
 holds at most a window, a write buffer and one read of the socket.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, cast
 

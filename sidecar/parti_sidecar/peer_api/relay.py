@@ -6,8 +6,6 @@ dials an address at which that member has just accepted the relay's own handshak
 directly, so tunnels never form a chain or a loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

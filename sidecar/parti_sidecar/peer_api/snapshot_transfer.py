@@ -5,8 +5,6 @@ keeps one partial snapshot per sender, and the sender asks for its length before
 the final checksum does not match, the snapshot is dropped and the transfer starts again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterator

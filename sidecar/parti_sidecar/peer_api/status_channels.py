@@ -3,8 +3,6 @@
 Members that lack CPU can answer within a second, but cannot also finish a TLS handshake in it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """`parti.v1.PeerStreams`: the incoming streams and tunnels of members, as gRPC calls."""
 
-from __future__ import annotations
-
 import logging
 from functools import partial
 

@@ -6,8 +6,6 @@ behind until the next start has locked the directory, so a program that waits fo
 delete it before it starts the sidecar.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The data directory records the routes of the previous start. The operator applie
 a whole cluster, so its pods are not checked again: a new pod of a running cluster must start.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

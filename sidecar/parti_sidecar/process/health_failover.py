@@ -1,7 +1,5 @@
 """Drives `parti_shard/owner/health_failover.py`: gives it the time and other members' answers."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Final

@@ -5,8 +5,6 @@ line is written at once if there is room, and otherwise buffered for a backgroun
 limit lines are dropped, and their number is logged later.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import select

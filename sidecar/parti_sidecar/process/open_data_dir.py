@@ -5,8 +5,6 @@ its member never joined a cluster, because its id may have been cloned with a ma
 bootstrap may have been interrupted. A pending force-new-quorum order is executed here.
 """
 
-from __future__ import annotations
-
 import logging
 import secrets
 from contextlib import closing

@@ -5,8 +5,6 @@ exits. If the limit stays low, fewer client connections are accepted, so that th
 members always have enough.
 """
 
-from __future__ import annotations
-
 import logging
 
 from parti_common.logs import event

@@ -1,7 +1,5 @@
 """Checks at start-up that the Python installation has what the sidecar needs."""
 
-from __future__ import annotations
-
 import sqlite3
 import warnings
 from importlib.util import find_spec

@@ -4,8 +4,6 @@ Each problem also has a metric and an alert. The role `reader` sees these texts,
 members, kinds and feeds, but quote no key or record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Final

@@ -4,8 +4,6 @@ The log between two snapshots, two snapshots and the write-ahead log must fit be
 free space. Otherwise normal operation would fill the disk.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from dataclasses import replace

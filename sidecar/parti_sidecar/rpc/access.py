@@ -4,8 +4,6 @@ The role is checked where a call enters the cluster. A member that forwards it t
 the caller's name along, so that the leader's audit log names the user and not the member.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from typing import Any, Final

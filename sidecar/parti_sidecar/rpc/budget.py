@@ -7,8 +7,6 @@ later ones count as a new connection. That is needed because gRPC reports all cl
 socket as one peer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Derives a request's timeout from its gRPC deadline, leaving time for the reply."""
 
-from __future__ import annotations
-
 # Reply a little before the call's deadline, so that the caller learns whether the request ran. The
 # margin is at most 1/DEADLINE_MARGIN_SHARE of the remaining time.
 DEADLINE_MARGIN_MS = 60

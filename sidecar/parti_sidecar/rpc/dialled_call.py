@@ -1,7 +1,5 @@
 """The callbacks of the call that `http2_client.run_call` makes, and of its connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -7,8 +7,6 @@ Running handlers are tracked because a server's `stop` returns before they have 
 waits for `wait_idle`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -4,8 +4,6 @@ The server accepts a bidirectional call by sending the head of its response; no 
 before that. Each step has a timeout, because a frozen process still accepts connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

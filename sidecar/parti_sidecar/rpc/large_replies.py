@@ -3,8 +3,6 @@
 A waiting call holds no data: it reads the store again once it is admitted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import grpc.aio

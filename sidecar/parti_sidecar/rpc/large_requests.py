@@ -4,8 +4,6 @@ gRPC reads a unary request eagerly. So these methods are served as client stream
 which is identical on the wire, by a server with fixed flow-control windows.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -6,8 +6,6 @@ iteration. Nothing is pulled while the socket or the stream's flow-control windo
 bounds buffering and forms batches under load.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from typing import Protocol

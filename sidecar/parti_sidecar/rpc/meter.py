@@ -4,8 +4,6 @@ The metrics page reads the attributes; nothing here formats or locks. A histogra
 calls that took at most its bound and longer than the bound before it.
 """
 
-from __future__ import annotations
-
 import time
 from bisect import bisect_left
 from collections import Counter, defaultdict

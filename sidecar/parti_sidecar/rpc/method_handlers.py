@@ -4,8 +4,6 @@ This module is not compiled. mypyc has no asynchronous generators, and its corou
 intermediate values, which here would be copies of large messages that no limit counts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import AsyncIterator, Callable

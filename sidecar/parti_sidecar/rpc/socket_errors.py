@@ -1,7 +1,5 @@
 """The sidecar's `Side` settings for frame streams: error conversion and timeouts."""
 
-from __future__ import annotations
-
 from parti_common.net.grpc_transport import KEEPALIVE_TIMEOUT_MS
 from parti_common.streams.errors import Side
 from parti_proto import errors_pb2

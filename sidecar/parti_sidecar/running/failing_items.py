@@ -1,7 +1,5 @@
 """The items that keep failing at this member's worker, as the worker has reported them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_common.formats.items import FAILING_NAMED_MAX, FAILING_REPORT_MS

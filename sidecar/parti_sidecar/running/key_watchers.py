@@ -6,8 +6,6 @@ continues where the index has read, so it does not matter if the history drops w
 Invariant: no key with an idle watcher's prefix has changed since it became idle, up to `_scanned`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

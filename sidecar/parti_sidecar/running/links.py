@@ -1,7 +1,5 @@
 """The interface through which the engine sends to other members; `peer_api` implements it."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from parti_shard.ids import MemberId

@@ -1,7 +1,5 @@
 """The interface through which members are found; `peer_api` implements it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

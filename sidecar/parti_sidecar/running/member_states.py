@@ -1,7 +1,5 @@
 """Read-only summaries of a member's state for probes, pages, metrics and the admin API."""
 
-from __future__ import annotations
-
 from parti_shard.ids import MemberId, WorkerId
 from parti_shard.member.member import Member
 from parti_shard.owner.departure import Departure, Liveness

@@ -1,7 +1,5 @@
 """Lets callers wait for the outcome of a request, or for a condition on the member's state."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The driver implements it around the member, and `parti.testing` around a bare st
 application tests see the same limits, answers and errors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Protocol
 

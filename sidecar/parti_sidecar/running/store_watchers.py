@@ -1,7 +1,5 @@
 """Notifies watchers when keys or locks of the key-value store change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

@@ -5,8 +5,6 @@ it exits, and a worker that wakes up closes its connection too. So the worker is
 as its end of the old connection stays open. A second descriptor keeps this end open to see that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Converts between the worker's health checks and their messages and texts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_common.text.passwords import reported_text

@@ -4,8 +4,6 @@ A worker is *lost* if it goes away without notice while its member is not draini
 stays known after the next worker has attached, since restarts can be quicker than the operator.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Final

@@ -17,7 +17,6 @@ may be called from any thread.
 """
 
 # ruff: noqa: N818 - the errors are named after the condition
-from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path

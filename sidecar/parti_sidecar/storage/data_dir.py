@@ -8,8 +8,6 @@ The directory of a removed or never-joined member is given up by the reverse ren
 counts as unfinished.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

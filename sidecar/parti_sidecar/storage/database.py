@@ -6,8 +6,6 @@ each one is read back. The write-ahead log is copied into the database by hand (
 never inside a commit.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Iterator, Sequence

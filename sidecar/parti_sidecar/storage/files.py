@@ -4,8 +4,6 @@
 In service it does nothing; the crash tests end the process or raise an error there.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Every limit of durable storage, with the reason for its size."""
 
-from __future__ import annotations
-
 from typing import Final
 
 # A stored row holds the entries of one step up to this size: few rows per commit (a row costs

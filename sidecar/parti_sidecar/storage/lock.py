@@ -5,8 +5,6 @@ when the process dies, so a leftover lock file is harmless. The process id in th
 the error message of a second process.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from pathlib import Path

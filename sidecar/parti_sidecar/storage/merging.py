@@ -5,8 +5,6 @@ Neither is a batch that reverts a term, vote or commit of the group: merging wou
 storage's checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from parti_raft.types import Entry, HardState

@@ -5,8 +5,6 @@ identity's first four bytes (format version) and last four (checksum) keep their
 future format, so that an old version can distinguish new data from damaged data.
 """
 
-from __future__ import annotations
-
 import struct
 from enum import IntEnum
 

@@ -15,8 +15,6 @@ commits under load, the last `WITNESS_AGE_MS_MAX` plus `IDLE_PERIOD_MS` when idl
 clean close.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 import msgspec

@@ -9,8 +9,6 @@ Layout, little endian: chain u32 | prev_chain u32, count u32, first_index u64 | 
 data sizes u32[count] | types u8[count] | data of all entries. `chain` covers all that follows it.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ A name contains the checksum of the contents, so that saving a snapshot never ch
 that a durable record may already name.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import google_crc32c

@@ -7,8 +7,6 @@ Housekeeping (`maintain`) is separate from `write`, so that no acknowledgement w
 updates the witness, deletes dead rows beyond the first few hundred, and runs checkpoints.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

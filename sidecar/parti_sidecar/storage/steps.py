@@ -6,8 +6,6 @@ would leave a gap, overwrite a committed entry, or revert a term, vote, commit i
 that a caller's bug never becomes durable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import msgspec

@@ -8,8 +8,6 @@ Writes alternate between two slots, each with its own page, checksum and sync, s
 leaves the other slot's claim intact.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

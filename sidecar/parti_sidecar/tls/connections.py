@@ -4,8 +4,6 @@ A connection outlives changes of certificate, CA and TLS mode. Members redial af
 connection that remains after a grace period, and that the new settings reject, is closed.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from typing import Final

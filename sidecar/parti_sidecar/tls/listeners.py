@@ -1,7 +1,5 @@
 """Manages all TLS listeners and gRPC proxies of a sidecar that has certificates."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Rate-limited logging of refused connections, since a misconfigured peer retries forever."""
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Final

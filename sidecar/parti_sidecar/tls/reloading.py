@@ -10,8 +10,6 @@ encryption on or off. Members in adjacent modes can reach each other:
 | require, and without the file | TLS | TLS |
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

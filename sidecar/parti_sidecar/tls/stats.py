@@ -1,7 +1,5 @@
 """Counters of the TLS listeners."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ Messages never wait for the collector: if it is slow or down, spans are dropped 
 thread is a daemon, so even a hanging DNS lookup cannot delay the process's exit.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import random

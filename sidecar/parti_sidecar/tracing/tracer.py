@@ -5,8 +5,6 @@ forwarded header, so a member that does not trace leaves no gap. Every span ends
 outcome, when its stream closes, or some time after the message's deadline.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

@@ -1,7 +1,5 @@
 """Aggregate sampling periods into a member's traffic, and members' traffic into the cluster's."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

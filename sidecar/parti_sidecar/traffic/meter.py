@@ -1,7 +1,5 @@
 """Measure this member's traffic. The first read starts sampling; 30 s without reads stop it."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

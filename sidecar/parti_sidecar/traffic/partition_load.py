@@ -1,7 +1,5 @@
 """The recent load of each of this member's partitions, for the live page's map."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -3,8 +3,6 @@
 The gateway process samples its own requests, and they are added to the same periods.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Names the keys whose messages are shed or whose handler is stuck, for `parti top` and the log."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from collections.abc import Iterable

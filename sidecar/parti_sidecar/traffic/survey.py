@@ -4,8 +4,6 @@ All viewers share one polling round. Rounds are less frequent in a large cluster
 member averages `CALLS_PER_S` calls per second regardless of the cluster's size.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Checks of what a worker has saved, which only a counter in its replies can show."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import re

@@ -1,7 +1,5 @@
 """Checks of the optional features that a worker announces in `hello`."""
 
-from __future__ import annotations
-
 from parti_cli.check_worker.sidecar import Sidecar
 from parti_cli.check_worker.verdicts import NotApplicableError, ViolationError
 from parti_proto import app_pb2

@@ -4,8 +4,6 @@ They deliver messages after the lease has expired. A worker sees the same when i
 while it wrote a frame, or when the worker itself was paused before it read one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks of the worker's stream and process: reconnecting, SIGTERM and replacement."""
 
-from __future__ import annotations
-
 import signal
 from typing import Final
 

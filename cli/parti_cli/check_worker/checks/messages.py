@@ -1,7 +1,5 @@
 """Checks of attaching, and of messages and their results."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Final

@@ -13,8 +13,6 @@ the recorded disk disappears between steps 1 and 3 (it may or may not have been 
 sidecar reports another cluster, or all disks of an existing cluster are lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ A StatefulSet's claim template is immutable, so the operator writes them to each
 apply removes the entries that the spec no longer has; a hash on the claim shows when that is due.
 """
 
-from __future__ import annotations
-
 from parti_operator import names
 from parti_operator.actions import LabelClaim
 from parti_operator.children import metadata_hash

@@ -9,8 +9,6 @@ In that pass no drain is lifted. So a roll ends one drain and begins the next in
 the leader does not first fill the returned pod with partitions that have already moved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -14,8 +14,6 @@ Each step is derived from the observation:
 4. When all have joined, remove the annotation and the record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any

@@ -14,8 +14,6 @@ A pod with a new disk joins as a new member. The old member is removed only then
 voters never shrinks. An unreachable node may still run its pod, so the operator only reports it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -17,8 +17,6 @@ While no remaining member can take partitions, leaving members are only cordoned
 would leave their partitions without an owner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import takewhile

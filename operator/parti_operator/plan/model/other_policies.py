@@ -1,7 +1,5 @@
 """Find the users' NetworkPolicies that decide who reaches a cluster's application. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ Kubernetes' own reasons become those of the Ready and Degraded conditions, so th
 get pods`. A problem that needs a user ranks above one that may resolve itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

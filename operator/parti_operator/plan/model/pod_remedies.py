@@ -1,7 +1,5 @@
 """Suggest a remedy for a pod that does not run, from Kubernetes' reason and message. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from parti_operator import names

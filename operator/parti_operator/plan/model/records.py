@@ -1,7 +1,5 @@
 """Read and write `status.intents`: the cordons, drains and removals set by the operator. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

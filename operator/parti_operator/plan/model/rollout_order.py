@@ -5,8 +5,6 @@ cluster blocks those behind it. Canaries go first. Unready clusters go last, bec
 predate the upgrade and must not keep it from the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """What the spreading of voters remembers between passes, in `status.spread`. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ The status stores whole seconds. An unparsable timestamp counts as now, so a wai
 starts over.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

@@ -3,8 +3,6 @@
 Only the scheduler knows whether a node has room, so a caller must tolerate a wrong estimate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -5,8 +5,6 @@ So anything that must be persisted before an action (the pod to bootstrap, the m
 drain) is written in one pass, and the action follows in a pass that reads it back.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from parti_operator.actions import Action

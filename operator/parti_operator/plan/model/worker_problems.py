@@ -4,8 +4,6 @@ Readiness does not show these problems. A pod stays ready while its database is 
 moves refused partitions to other members, which hides the refusal for as long as any are left.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from parti_operator.observed import SidecarSeen

@@ -4,8 +4,6 @@ A CA is rotated without a change of the TLS mode: members first trust both CAs, 
 certificate of the new one, and last distrust the old one.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from parti_operator.actions import WriteCertificate

@@ -5,8 +5,6 @@ any sidecar may restart meanwhile. A ConfigMap is kept while a pod, the template
 revision refers to it. The first one, which has no hash in its name, is never deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -10,8 +10,6 @@ Secret if members with either one can connect, or while all of them still dial i
 other way to plaintext is refused: a new cluster is not created, and a running one keeps its pods.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

@@ -16,8 +16,6 @@ A release that raises an entity's version is never held. Its new pods fail while
 ones, and a pipeline must not roll it back.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from math import ceil
 from statistics import median_low

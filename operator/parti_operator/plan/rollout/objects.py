@@ -5,8 +5,6 @@ starts pods, and lowering its replicas. The latter has the observed version as a
 fails if the StatefulSet has changed.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_common.kube.quantities import amount

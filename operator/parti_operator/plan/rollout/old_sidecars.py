@@ -4,8 +4,6 @@ Only running sidecars count. The versions in the status and in the members' tabl
 stopped cluster, whose disks every later release opens.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_common.kube.clusters import OLDEST_RELEASE, release_of

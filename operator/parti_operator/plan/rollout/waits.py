@@ -6,8 +6,6 @@ pods that the user deletes. A predicate gets the ordinals of the pods in questio
 message or "".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Flag, auto
 from typing import NamedTuple

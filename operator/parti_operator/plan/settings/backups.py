@@ -4,8 +4,6 @@ No problem with backups holds back the cluster: the CronJob is written after all
 missing permissions or a name conflict only show in `status.backup`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_operator import names

@@ -3,8 +3,6 @@
 Such a Service usually remains from a Deployment. Its requests reach any pod, not their key's owner.
 """
 
-from __future__ import annotations
-
 from parti_operator import names
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import LISTED_MAX

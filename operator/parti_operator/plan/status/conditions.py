@@ -5,8 +5,6 @@ with the status value, not with the reason or the message. The exception is a se
 Degraded that follows a tolerated one, because the time until Stalled is counted from there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any

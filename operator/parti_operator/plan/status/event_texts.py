@@ -4,8 +4,6 @@ Each planning module reports what it started and finished. This module adds the 
 from the spec and the final actions. Those of an action are dropped if it fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain

@@ -4,8 +4,6 @@ Without a leader, fields keep their last known values, except that no member is 
 status of an idle cluster never changes, because it has no counters or running clocks.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_common.kube.quantities import amount

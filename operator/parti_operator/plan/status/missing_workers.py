@@ -8,8 +8,6 @@ other pod without a worker may be loading, or may be meant to have none. It gets
 it fails no pipeline that waits for the conditions.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

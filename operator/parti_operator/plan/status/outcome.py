@@ -5,8 +5,6 @@ as soon as it sees Stalled, so that condition is never about an earlier template
 may resolve itself first gets `timeouts.failure`.
 """
 
-from __future__ import annotations
-
 from parti_common.kube.clusters import TOLERATED_REASONS
 from parti_operator.names import ConditionType
 from parti_operator.plan.model.cluster_state import ClusterState

@@ -1,7 +1,5 @@
 """Describe the changes that a pause holds back, for the Paused condition. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from parti_operator.actions import ApplyChild

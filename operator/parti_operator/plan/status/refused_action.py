@@ -5,8 +5,6 @@ template) lasts until a user fixes it, so the change has failed at once. Any oth
 by itself, and first gets `timeouts.failure` like every other cause of Degraded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Collect the warnings for `status.warnings`: about the spec and the objects around it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from parti_operator.plan.membership.restoring import restore_warnings

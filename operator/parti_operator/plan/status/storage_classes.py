@@ -4,8 +4,6 @@ A claim keeps its class and outlives its PartiCluster, so a new `storage.classNa
 nothing. The commands in these messages delete only claims that have no volume.
 """
 
-from __future__ import annotations
-
 from parti_operator.observed import ClaimSeen
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import CREATING_MS_MAX, LISTED_MAX

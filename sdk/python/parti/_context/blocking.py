@@ -1,7 +1,5 @@
 """Lets a pool of threads notice that one of them waits in a call of a `SyncClient`."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext

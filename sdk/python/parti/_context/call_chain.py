@@ -6,8 +6,6 @@ task or thread may run in the background, so its messages are accepted; if the h
 one of them, that message times out.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ parti does not depend on OpenTelemetry and uses it only if the application has i
 it, messages sent by a handler carry the trace headers of the message being handled.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib
 import re

@@ -1,7 +1,5 @@
 """`@worker.each(name)`: the partition task that runs the items of one set in owned partitions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ An item that continues after its failures announces no success. It therefore cou
 until its next attempt has had time to fail too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from itertools import islice

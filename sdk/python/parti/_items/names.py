@@ -4,8 +4,6 @@ A worker keeps all names, so a newly assigned partition needs no scan. The names
 each item is read from the store before it starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import defaultdict

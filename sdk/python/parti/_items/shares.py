@@ -6,8 +6,6 @@ Invariants:
     - `serve` returns only after all coroutines have finished.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json

@@ -1,7 +1,5 @@
 """`client.items(name)`: adding, removing and listing the items of one set."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from typing import Any

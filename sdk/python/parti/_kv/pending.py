@@ -9,8 +9,6 @@ Invariants:
     - A refusal is reported as "not executed" only for a write that was sent once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Iterable

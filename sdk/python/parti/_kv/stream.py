@@ -4,8 +4,6 @@ Calls made in the same loop iteration share a frame. Operations that are unanswe
 breaks are resent on the next one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sized

@@ -1,7 +1,5 @@
 """The argument and result types of the key-value store."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 

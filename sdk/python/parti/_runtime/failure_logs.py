@@ -1,7 +1,5 @@
 """Limits how often a failure is logged, so that a frequent one does not hide the others."""
 
-from __future__ import annotations
-
 import time
 import traceback
 from typing import Final

@@ -5,8 +5,6 @@ Fork hooks detect this case, and opening a client in such a child raises Runtime
 without running Python's hooks, so the id of the process with open channels is compared too.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import time

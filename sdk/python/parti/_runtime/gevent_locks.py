@@ -6,8 +6,6 @@ waits for a native thread to release it. So once one of the SDK's threads has us
 callers poll it instead of waiting in its queue. Other locks behave as before.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

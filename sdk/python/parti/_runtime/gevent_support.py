@@ -8,8 +8,6 @@ Three private names of other libraries are replaced here. If one is missing, a R
 it; carrying on would hang the process.
 """
 
-from __future__ import annotations
-
 import _queue
 import _socket
 import asyncio

@@ -5,8 +5,6 @@ executes its program. gRPC reads the variable once, at its import or its first u
 the SDK's first import. The variable is removed again, so that other programs do not inherit it.
 """
 
-from __future__ import annotations
-
 import importlib
 import os
 from typing import Final

@@ -5,8 +5,6 @@ obey. The application chooses the formatter, so a filter prepares the text that 
 The record keeps its exception for handlers that report it.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

@@ -6,8 +6,6 @@ loop's stack when the heartbeat is late. The loop itself logs the duration after
 covers cases in which the monitor could not run (a paused process, or a call that held the GIL).
 """
 
-from __future__ import annotations
-
 import asyncio
 import faulthandler
 import logging

@@ -4,8 +4,6 @@ A forked child inherits the loop's signal handlers and its wake-up socket. Witho
 `multiprocessing`'s `terminate()` would stop the worker through that socket, not the child.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

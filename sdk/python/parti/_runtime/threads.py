@@ -5,8 +5,6 @@ The modules that touch gevent are imported only in a patched process.
 
 # ruff: noqa: PLC0415 - importing `gevent_support` imports gevent
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import threading

@@ -1,7 +1,5 @@
 """What a worker's queues share: when a waiting message is given up, and the timer for that."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

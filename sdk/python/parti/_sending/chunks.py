@@ -1,7 +1,5 @@
 """The client's side of a streamed reply: buffers chunks and returns their bytes to the window."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

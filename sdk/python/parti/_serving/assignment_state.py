@@ -1,7 +1,5 @@
 """The state of one epoch of one partition at a worker, and of its lanes and their runners."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 from collections import deque

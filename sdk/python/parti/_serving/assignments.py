@@ -14,8 +14,6 @@ Invariants:
     - What `on_revoked` returns is passed on as memory only if the epoch was not cut off.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import logging

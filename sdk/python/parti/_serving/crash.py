@@ -1,7 +1,5 @@
 """Stops a worker when one of its own tasks fails."""
 
-from __future__ import annotations
-
 import asyncio
 
 

@@ -4,8 +4,6 @@ They run only if the sidecar asks for them, which it does with `unhealthy_failov
 hangs has failed, so reports never wait for it. It is not started again until it has ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

@@ -1,7 +1,5 @@
 """The worker's copy of its sidecar's lease, and the checks that precede application code."""
 
-from __future__ import annotations
-
 import asyncio
 
 from parti._values import Message, boottime_ms, end_of

@@ -3,8 +3,6 @@
 Both are always reported; the cluster's policy `load_by` selects which of them counts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections import Counter, defaultdict

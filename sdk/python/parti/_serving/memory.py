@@ -1,7 +1,5 @@
 """The memory that a partition's owners pass on, in pieces: as it arrives and as it leaves."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

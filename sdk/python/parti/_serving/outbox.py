@@ -4,8 +4,6 @@ Everything that became ready in one loop iteration is sent as one frame. An epoc
 always sent before its `Released`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Finds the handlers that still run long after their message's deadline."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Final

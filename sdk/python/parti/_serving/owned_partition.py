@@ -1,7 +1,5 @@
 """The view that a partition task has of the partition in which it runs."""
 
-from __future__ import annotations
-
 from parti._serving.assignment_state import Assignment, Concurrency, Lane
 from parti._serving.lanes import OnOutcome, Runners
 from parti._values import Message, boottime_ms

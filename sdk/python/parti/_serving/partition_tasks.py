@@ -3,8 +3,6 @@
 on_assigned -> `run_in` starts -> Revoke cancels it -> it returns -> on_revoked -> Released
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence

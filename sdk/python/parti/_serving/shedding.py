@@ -4,8 +4,6 @@ A message waits behind those of its lane, and a lane waits for the event loop wh
 compute. Each of these queues has a `Backlog`. Records of feeds are never refused.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Iterable

@@ -10,8 +10,6 @@ The clocks count as the same if the welcome's bounds allow that. A slow welcome 
 offset, so the upper bound still shortens the leases if it proves that this clock is behind.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from math import ceil

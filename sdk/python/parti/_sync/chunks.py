@@ -1,7 +1,5 @@
 """A streamed reply for blocking callers."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import deque
 from typing import Self

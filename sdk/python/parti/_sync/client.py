@@ -3,8 +3,6 @@
 One background thread runs an event loop and a `Client`, which all calling threads share.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import timedelta
 from types import TracebackType

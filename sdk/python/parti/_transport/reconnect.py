@@ -4,8 +4,6 @@ While the sidecar refuses this client permanently (for its protocol version, for
 operations fail at once, and reconnection attempts continue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """`python -m parti.entities`: maintenance commands for an entity database."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

@@ -4,8 +4,6 @@ Only a page of states and a page of entries are in memory at a time. Like `parti
 leaves out exact forms, which hold secrets in plain text.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

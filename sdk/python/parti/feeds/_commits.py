@@ -6,8 +6,6 @@ at a time: a partition's periodic and final commits never race, and the final co
 share a round.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -6,8 +6,6 @@ position as the `suspect` before it starts. The count of a record that keeps cra
 therefore grows, and the feed backs off or stores the record as a dead letter.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from parti.feeds import _limits as limits

@@ -1,7 +1,5 @@
 """The pause before a failed record is retried, and the storing of dead letters."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """`Feed`, a source with its settings, and `FeedMessage`, the form in which handlers get records."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The hash functions with which brokers and their clients map a key to a partition."""
 
-from __future__ import annotations
-
 import functools
 import struct
 import zlib

@@ -1,7 +1,5 @@
 """The limits of feeds and their sources. Times in seconds, sizes in bytes or counts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti_common.net.backoff import Schedule

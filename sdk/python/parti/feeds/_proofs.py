@@ -7,8 +7,6 @@ them. Handlers get positions without proofs, because applications store, compare
 and parse them.
 """
 
-from __future__ import annotations
-
 import abc
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Read one feed in one partition for one epoch: claim the checkpoint, run records, and commit."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -3,8 +3,6 @@
 Records do not pass the sidecar, which needs these facts so that the operator can hold a release.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

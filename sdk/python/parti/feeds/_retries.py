@@ -1,7 +1,5 @@
 """Rate-limited logging and back-off for the errors of a feed."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -5,8 +5,6 @@ unreachable broker does not: the worker serves direct messages, and the feed sta
 is back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

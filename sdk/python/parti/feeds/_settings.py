@@ -1,7 +1,5 @@
 """Parsing and validation of the settings that all sources have."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

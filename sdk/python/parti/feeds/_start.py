@@ -4,8 +4,6 @@ In order of priority: a position set by a user, the position in the application'
 checkpoint, and `Feed.start`. A partition created by a split uses its nearest ancestor's position.
 """
 
-from __future__ import annotations
-
 import contextlib
 from datetime import datetime
 

@@ -4,8 +4,6 @@ The owner of partition 0 counts them for the whole feed. They stop nothing, beca
 hold the records of another application too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import logging

@@ -6,8 +6,6 @@ one record instead of a backlog, and a failing record delays only other records.
 Invariant: every record up to `position` is done.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -5,8 +5,6 @@ offset and the digest of the last record before it. Without a digest, it states 
 from ANCHOR on hold no record. Positions from users and from releases up to 0.4 end before the `~`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple

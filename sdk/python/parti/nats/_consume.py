@@ -5,8 +5,6 @@ one. The library's `fetch` is not used: it drops a record when it is cancelled, 
 deleted consumer as a timeout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

@@ -5,8 +5,6 @@ consumer is discarded and a new one starts at the position. So a record is never
 later ones, as happens with acknowledgements.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

@@ -5,8 +5,6 @@ stream (`Nats-Rollup` would delete other dead letters), and the client sends onl
 header is left out, `parti-headers` holds the record's whole header block in base64.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import re

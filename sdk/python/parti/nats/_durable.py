@@ -4,8 +4,6 @@ The copy is needed when the consumer is deleted, and when the broker forgets ack
 crash. `sdk/go-nats` uses the same names and settings, so either language continues the other.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from datetime import UTC, datetime

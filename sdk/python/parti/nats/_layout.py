@@ -1,7 +1,5 @@
 """The partitioning of a stream, as stored in its metadata and checked against its configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

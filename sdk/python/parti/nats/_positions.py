@@ -6,8 +6,6 @@ nanoseconds: a server that has lost its newest records gives their sequences to 
 Positions from users and from releases up to 0.4 end earlier.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from bisect import bisect_right

@@ -1,7 +1,5 @@
 """Create or adapt a stream for feeds, without ever changing the partition of an existing record."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal

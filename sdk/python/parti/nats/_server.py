@@ -4,8 +4,6 @@ A broken connection is replaced instead of resumed. On resuming, the library wou
 messages long after their callers got an error, and readers would not notice the interruption.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Find the records of a stream whose subjects no partition reads."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Keys and tokens correspond one to one. The server hashes the token, so any token
 writes must decode to a key that encodes to the same token.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 from urllib.parse import unquote_to_bytes

@@ -6,8 +6,6 @@ trimmed entries. The number is missing while it is unknown, as after a start at 
 is that of the last entry up to the id; positions from users and from releases up to 0.4 have none.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple

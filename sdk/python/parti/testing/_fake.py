@@ -5,8 +5,6 @@ It owns every partition, and the test controls moves, leases and failures. Its k
 (`store`) is the real implementation. Keys map to partitions as in a real cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import insort
 from collections import defaultdict, deque

@@ -1,7 +1,5 @@
 """Calls a handler as a worker would, without a worker or a sidecar."""
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Mapping

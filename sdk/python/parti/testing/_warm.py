@@ -1,7 +1,5 @@
 """The fake sidecar's warm moves: memory between epochs, by the real rule, and `prepare`."""
 
-from __future__ import annotations
-
 from parti._limits import MEMORY_PIECE_BYTES
 from parti.testing._streams import WorkerStream
 from parti_proto import app_pb2

@@ -1,7 +1,5 @@
 """Reads a request of the call route, and builds the message that an entity worker expects."""
 
-from __future__ import annotations
-
 import json
 from functools import lru_cache
 from typing import Final

@@ -1,7 +1,5 @@
 """`/v1/items`: list, add and remove the named items of a set."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """`GET /v1/range` and `POST /v1/txn`: requests for several keys."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """The paths of the store's JSON routes."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from parti_sidecar.http_api.data import Answer

@@ -1,7 +1,5 @@
 """The cluster data that the live page displays; the driver fills it in."""
 
-from __future__ import annotations
-
 import msgspec
 
 

@@ -4,8 +4,6 @@ Only the page itself may send commands. The `Origin` header must match, and the 
 which other sites cannot send without a CORS preflight that this server never grants.
 """
 
-from __future__ import annotations
-
 import logging
 from http import HTTPStatus
 from typing import Annotated, Final, Literal

@@ -4,8 +4,6 @@ Nothing is sent unless this sidecar's worker serves entities, because another wo
 inspection for an ordinary message. Calls need the setting that enables the page's controls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -4,8 +4,6 @@ What the user has typed can have several readings: `7` is a key and a partition'
 `caf%C3%A9` is a key and the way in which a URL spells another. Each reading gets its own answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterator

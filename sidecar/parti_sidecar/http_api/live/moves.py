@@ -1,7 +1,5 @@
 """Find the most recent partition moves in the table's partition histories."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import Iterator

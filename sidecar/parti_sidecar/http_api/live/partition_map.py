@@ -1,7 +1,5 @@
 """The data of the live page's map: each partition's owner, load, move and pin."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -4,8 +4,6 @@ The events contain application keys, so they are served only to local clients. T
 only while the page has viewers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Build HTML from untrusted names and keys. `tag` escapes every value that is not `Html`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from parti_common.text.escapes import visible

@@ -4,8 +4,6 @@ Threads that compute share the GIL or the cores, so all of them end late. The wo
 their number itself, because handlers that wait need many threads.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Final

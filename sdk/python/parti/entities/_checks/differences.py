@@ -1,7 +1,5 @@
 """Describes for `check` how a loaded value differs from its saved forms."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple

@@ -4,8 +4,6 @@ It runs the code that a worker runs when it loads them, including conversions, b
 findings are counted together, so its memory does not grow with the database.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import re

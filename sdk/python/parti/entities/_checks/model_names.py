@@ -4,8 +4,6 @@ pydantic calls a model with an open type variable `Page[~T]` on Python 3.11, and
 later ones. Without this, an upgrade of Python would look like a change of the saved classes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the entity classes of an application's module, for commands that read the database."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from types import ModuleType
 

@@ -4,8 +4,6 @@ A recorded member counts as such if it is exactly what that release would record
 Any other difference remains, and is compared as usual.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ An older caller cannot convert a result, so a release has to accept each change 
 function that only changes a meaning leaves no trace in the classes, so the file records it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Compares entity classes with the file of their recorded shapes, for a test and for `check`."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds the mutable class attributes that all entities of a process would share by mistake."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator, MutableMapping, MutableSequence, MutableSet
 

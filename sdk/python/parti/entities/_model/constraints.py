@@ -4,8 +4,6 @@ msgspec decodes everything outside of pydantic models, and knows only `msgspec.M
 checked after decoding, and only on new values, so that a value which is saved already still loads.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import UnionType

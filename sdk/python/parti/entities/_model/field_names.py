@@ -1,7 +1,5 @@
 """Lists the names under which a kind saves its values, so that a worker can notice a rename."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any

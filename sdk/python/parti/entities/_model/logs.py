@@ -5,8 +5,6 @@ holds only the bounds of each log. Entries below a saved `end` are therefore a c
 without a transaction.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Dropping one is harmless only if it has its default, which only the caller's cla
 caller sends the names of the attributes that have their defaults throughout the argument.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks the reminders and tells of a turn, whichever language the turn is written in."""
 
-from __future__ import annotations
-
 import math
 import secrets
 

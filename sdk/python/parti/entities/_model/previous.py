@@ -4,8 +4,6 @@ The previous version's own classes decode the data, and must read all of it. If 
 still, that version converts it first, so versions form a chain.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Collection, Iterable

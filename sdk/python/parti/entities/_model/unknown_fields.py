@@ -1,7 +1,5 @@
 """Carries the saved data that this code does not read through one turn."""
 
-from __future__ import annotations
-
 from operator import is_
 
 from parti.entities._model import saved_fields

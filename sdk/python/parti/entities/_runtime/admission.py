@@ -4,8 +4,6 @@ The worker announces key order, so the sidecars let other keys pass the backlog 
 That backlog can therefore wait here, in order.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

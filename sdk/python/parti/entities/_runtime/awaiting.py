@@ -5,8 +5,6 @@ So a sidecar lets a shared call pass its own client's turns only after such a re
 such as that of a reminder in the middle of a burst, is not reported.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import Callable, Mapping

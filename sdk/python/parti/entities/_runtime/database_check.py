@@ -4,8 +4,6 @@ Otherwise an entity would restart from its defaults after a move. The first work
 partition records its database's id in the cluster's key-value store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -5,8 +5,6 @@ password. A later outage only gets reported: detaching would help no caller, bec
 share the database.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

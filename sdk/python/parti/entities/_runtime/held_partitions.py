@@ -4,8 +4,6 @@ A take starts a fence's token at a random value, and each commit increments it. 
 is never below the confirmed one, unless the database has lost commits in a restore or a failover.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

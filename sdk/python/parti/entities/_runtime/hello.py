@@ -1,7 +1,5 @@
 """Keep a worker's description of its kinds within the first frame that every sidecar accepts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti.entities._model.values.codec import warn_once

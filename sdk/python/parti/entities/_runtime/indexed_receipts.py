@@ -6,8 +6,6 @@ fingerprint, a call would have to hold its entity's lock during that query, and 
 turns behind it, against G4.
 """
 
-from __future__ import annotations
-
 import functools
 import struct
 from collections.abc import Iterable, Sequence

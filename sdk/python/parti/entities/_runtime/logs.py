@@ -8,8 +8,6 @@ The row of an entity with logs has a version above 2^30. Releases without logs t
 state and run no method on it, so they cannot orphan its entries.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import itertools

@@ -6,8 +6,6 @@ a refusal after the first would cut a transfer in half. So the host decides when
 the id from which the application derives those of its calls.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

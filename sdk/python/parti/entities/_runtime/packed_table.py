@@ -4,8 +4,6 @@ A bucket is a `bytearray` of records. The table grows by linear hashing, which s
 a time, so no insertion pauses the event loop.
 """
 
-from __future__ import annotations
-
 import struct
 import sys
 from typing import Final

@@ -1,7 +1,5 @@
 """Remembers the answers of a partition's recent turns, so that a retry gets the first answer."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Sequence

@@ -5,8 +5,6 @@ So a release may add names or drop names, as a rollback does, but may not do bot
 `docs/reference/stored-formats.md` describes the record.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final

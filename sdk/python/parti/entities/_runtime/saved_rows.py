@@ -1,7 +1,5 @@
 """Reads the saved rows of receipts for all partitions of a worker, and caches recent ones."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import OrderedDict, deque

@@ -1,7 +1,5 @@
 """Reads the logs of the entities that a scan passes. Short logs share a query."""
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from collections.abc import AsyncIterator, Container, Iterator

@@ -1,7 +1,5 @@
 """A timeout that creates no timer for a coroutine that never suspends, like most turns."""
 
-from __future__ import annotations
-
 import asyncio
 import types
 from collections.abc import Coroutine, Generator

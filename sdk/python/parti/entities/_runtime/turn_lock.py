@@ -1,7 +1,5 @@
 """The lock that orders the turns of an entity, and refuses the calls that would end too late."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

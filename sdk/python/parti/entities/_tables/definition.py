@@ -1,7 +1,5 @@
 """The definition of a query table, and the steps by which a database creates one."""
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from collections.abc import Sequence

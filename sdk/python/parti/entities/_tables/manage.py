@@ -1,7 +1,5 @@
 """Creates, replaces and drops query tables, on either database."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections import Counter

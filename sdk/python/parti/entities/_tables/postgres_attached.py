@@ -12,8 +12,6 @@ new table's columns.
 
 # ruff: noqa: S608 - constants
 
-from __future__ import annotations
-
 from typing import Final
 
 _OLD: Final = """

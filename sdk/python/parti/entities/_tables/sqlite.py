@@ -2,8 +2,6 @@
 
 # ruff: noqa: S608 - every name and text is quoted
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

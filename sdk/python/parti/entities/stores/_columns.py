@@ -4,8 +4,6 @@ No value makes it fail, because that would fail a turn. `_tables/fields.sql` has
 PostgreSQL.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -6,8 +6,6 @@ whose id is the owner and whose time is -1. The owner's earlier rows then count 
 `prune` removes them in batches, and last the tombstone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Protocol, cast
 

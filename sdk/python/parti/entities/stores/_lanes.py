@@ -6,8 +6,6 @@ the table's primary key has the order of each lane, whatever the clocks say. The
 the sender has forgotten it. Otherwise it spares a poll the search through deleted rows.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from parti.entities.stores._interface import Page

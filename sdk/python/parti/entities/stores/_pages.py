@@ -3,8 +3,6 @@
 A limit of rows alone would let a page of large states take hundreds of megabytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ and kept only while it is used and the server has room. Commits go first, and fr
 on, the other calls leave one to them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

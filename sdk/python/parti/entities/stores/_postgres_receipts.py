@@ -4,8 +4,6 @@ The statements need no new routine, so they also serve a role that may not insta
 `parti_identity`, which rejects a standby: its missing rows would look like calls that never ran.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """How the built-in stores read single rows of receipts, so that answers need not stay in memory."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from typing import Final, Protocol

@@ -5,8 +5,6 @@ transaction of its own, so a long scan holds no snapshot that would slow the wor
 unless the caller asks for one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Deletes kept calls in SQLite. A row that is written later has a higher rowid."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Final
 

@@ -5,8 +5,6 @@ header, those versions skip later commits and can corrupt the file. So the store
 checkpoints off, and makes its own while no connection can commit.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing, suppress
 from pathlib import Path

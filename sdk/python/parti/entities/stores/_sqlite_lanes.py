@@ -1,7 +1,5 @@
 """Reads the lanes of tells in SQLite; `_lanes.py` describes their names."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from typing import Final

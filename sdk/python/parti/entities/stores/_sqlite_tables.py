@@ -9,8 +9,6 @@ Each table has an idle trigger that is named by its id and goes when the table i
 
 # ruff: noqa: S608 - every name is quoted
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Sequence

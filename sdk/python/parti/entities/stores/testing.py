@@ -11,8 +11,6 @@ coroutines, so pytest needs a plugin that runs them, such as pytest-asyncio in i
             await store.close()
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -4,8 +4,6 @@
 now, and the second works in 0.9 because they are not. Only the code tells the two apart.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import inspect

@@ -5,8 +5,6 @@ that stands for such a class is its raw form. A conversion includes arguments an
 the keys, because a program looks rows up with them. `typed_keys.py` decides when one is needed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import functools

@@ -4,8 +4,6 @@ Releases 0.8 and 0.10 have saved such values, and a validator may depend on the 
 refuse a record that it refuses in the entity's state already, if a turn changes or moves that one.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from typing import Any, Final

@@ -4,8 +4,6 @@
 runs after every turn, so it compares whole columns of values with built-in functions.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable

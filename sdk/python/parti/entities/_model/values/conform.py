@@ -4,8 +4,6 @@ Only parts that are not instances of their annotation are converted. Mutable obj
 place, so that an entity's private references to them stay valid.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 from collections import deque

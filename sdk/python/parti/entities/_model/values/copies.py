@@ -3,8 +3,6 @@
 Like `compare.py`, it works on whole columns of values, with built-in functions.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum

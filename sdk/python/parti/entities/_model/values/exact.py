@@ -15,8 +15,6 @@ Scalars and lists represent themselves. Every other value is a map with these ke
 Reading never imports a module, and creates only records, enums, containers and a few value types.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import functools

@@ -1,7 +1,5 @@
 """The loop over every value of an entity's state, in a module of its own so that it is compiled."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 

@@ -4,8 +4,6 @@ A number for a `Decimal` keeps all its digits. `null` for a list, a dict or byte
 value, because Go writes a slice or map that was never assigned in that way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from decimal import Decimal
 from typing import Any, Final

@@ -3,8 +3,6 @@
 A kept copy is never handed to the application, so it always equals what its bytes decode to.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 import threading

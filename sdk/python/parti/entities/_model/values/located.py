@@ -1,7 +1,5 @@
 """Finds, for each record and dict of a value, its map in a decoded encoding of that value."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator
 from typing import Any

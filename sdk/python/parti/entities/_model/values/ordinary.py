@@ -5,8 +5,6 @@ containers and dataclasses without hooks. `Any` stands for scalars, lists and di
 ordinary. Anything else takes the full comparison.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from collections.abc import Callable, Collection, Iterable

@@ -8,8 +8,6 @@ A changed copy cannot be told from an unrelated object, because `replace` calls 
 as code does that makes an object's successor. So `replaced` reports both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any

@@ -4,8 +4,6 @@ A saved record loads despite them. Any other error, such as an `OSError`, may ha
 record's set-up. It fails the load, because a turn could otherwise save a wrong result.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import ValidationError

@@ -7,8 +7,6 @@ An item is taken for unchanged if its plain form is. That is only a guess, so th
 compared with the copy that the nodes stand for.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import defaultdict
 from collections.abc import Sequence

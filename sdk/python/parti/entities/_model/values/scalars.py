@@ -1,7 +1,5 @@
 """Scalars of other libraries: subclasses of built-in types, NumPy's numbers, and value types."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import date, datetime
 from decimal import Decimal

@@ -5,8 +5,6 @@ with the smaller of its sizes before and after that conversion. A part whose con
 proves nothing, because the whole value may still be valid.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 from collections.abc import Callable, Collection, Iterable

@@ -8,8 +8,6 @@ A table maps each *place*, the key of the enclosing record's field, to the membe
 the annotation. The annotated value itself has the place "".
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum

@@ -5,8 +5,6 @@ same value after this code has decoded and encoded it. Keys that only `stored` h
 Sets are lists here, and decoding may have changed their order.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any

@@ -5,8 +5,6 @@ refusal says little about a value that will be loaded from an exact form. A part
 accepted is not judged again: released programs save records whose hooks cannot run twice.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import sys

@@ -1,7 +1,5 @@
 """Creates the object that a conversion returns, as if it were loaded with the given values."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 from collections.abc import Callable, Collection

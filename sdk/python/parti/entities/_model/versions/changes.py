@@ -4,8 +4,6 @@ A change is safe if the newer code reads all older data unchanged, and if the ol
 data as the same classes and values, or refuses it. `docs/reference/entity-classes.md` lists them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import combinations

@@ -4,8 +4,6 @@ An object whose class has no function is carried over to the class of the same n
 attribute. Nothing here looks at saved data, so nothing is guessed from it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import functools

@@ -1,7 +1,5 @@
 """Derives the shape of a kind from its annotations."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from collections import defaultdict

@@ -4,8 +4,6 @@ A copy has another name than the one under which its classes were saved: `shop_v
 `shop_v1.orders` and `shop.v1.orders` for `shop.orders`.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """Finds the changes of a result that an older caller cannot decode, even to ignore the result."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

@@ -4,8 +4,6 @@ This is all that parti infers for `upgrade`. From the data alone, a rename looks
 an addition, so anything further needs the previous classes and `conversion.py`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Any

@@ -7,8 +7,6 @@ Each kind has a second entry, with one shape for each version that describes its
 functions. A file of release 0.6 lacks it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path

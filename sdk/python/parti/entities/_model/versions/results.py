@@ -4,8 +4,6 @@ A class that only a result holds needs no function, because nothing saves it. So
 conversion of their own, which may be incomplete, and which never stops a worker.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ It maps the name of each class to its definition. The entity's own fields are un
 the parameters of a method under `name()`. Types are texts, so that people can read a recorded one.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterable, Iterator

@@ -4,8 +4,6 @@ A worker of 0.14 or a statement by hand may delete a lane's first tell without w
 search costs two index lookups per blocked lane, so it runs in the background and not in a move.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping

@@ -7,8 +7,6 @@ Turns that compute also share one time slice, because a few of them already make
 Only the start of a turn is paced. A running turn holds nothing, so slow ones delay no others.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from parti.entities import _limits as limits

@@ -5,8 +5,6 @@ upkeep, and the time of its next poll stays the same. So idle partitions are kep
 time. The scheduler must call `activate` whenever it changes an agenda, or a turn's change is saved.
 """
 
-from __future__ import annotations
-
 import bisect
 import itertools
 import math

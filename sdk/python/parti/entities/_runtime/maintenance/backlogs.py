@@ -4,8 +4,6 @@ A batch deletes from the front of a lane. If it ends inside one, its last tell s
 one that does nothing. So the rest waits for the next batch, or runs in order if none follows.
 """
 
-from __future__ import annotations
-
 from contextlib import aclosing
 
 from parti.entities import _limits as limits

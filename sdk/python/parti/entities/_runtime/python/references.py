@@ -4,8 +4,6 @@ If reference counts show that only known places hold these objects, no large att
 other reference leads to the full search, so it costs time but changes no answer.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections import Counter

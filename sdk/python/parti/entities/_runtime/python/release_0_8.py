@@ -1,7 +1,5 @@
 """Gives a running call the state and the arguments that `TypedKeys.unified` has chosen."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

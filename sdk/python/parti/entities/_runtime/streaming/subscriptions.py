@@ -1,7 +1,5 @@
 """Subscriptions: shared generators, which see the saved states of an entity one after the other."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator
