@@ -5,8 +5,6 @@ replaces one of them would prove nothing, so it is skipped here. The ids of such
 to the file that `PARTI_SKIPPED_FILE` names, from which `.ci/run` runs them on the plain source.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import os

@@ -5,8 +5,6 @@
 The other suites use the distribution's PostgreSQL, which is several major versions older.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

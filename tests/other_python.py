@@ -7,8 +7,6 @@ and of garbage collection, any further paths, and the smoke tests. The interpret
 conda-forge, and its environment stays in `build/`.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

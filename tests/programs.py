@@ -7,8 +7,6 @@ a program's tests are skipped and say why; `PARTI_PROGRAMS_REQUIRED=1` makes tha
 `python -m tests.programs --missing-packages` prints the packages that only root can install.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import json

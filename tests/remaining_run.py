@@ -1,7 +1,5 @@
 """The pytest plugin of `.ci/full`, which keeps only the tests that `.ci/run` omits."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ It always runs a test file that has changed itself. Of a slow random test, it ru
 seed. `python -m tests.short_run` installs the programs of the chosen tests.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections import Counter
 from collections.abc import Collection, Iterable

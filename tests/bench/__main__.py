@@ -4,8 +4,6 @@ Absolute figures vary between machines and hours; compare the ratios to the peer
 within each round. The first run builds the peers, which needs Go.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -5,8 +5,6 @@ The CPU time includes the client and all servers. A star marks a load that the t
 profile-guided build lacks.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

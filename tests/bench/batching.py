@@ -1,7 +1,5 @@
 """Measure the gain from batching frames in a Go client: `python -m tests.bench.batching`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -4,8 +4,6 @@
 Run it with `nice -n -10` on a busy machine, so that the callers keep up.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import logging

@@ -4,8 +4,6 @@ Real sidecars run with TLS and without workers, each in a network namespace. All
 voters are killed at once, and packets to them are dropped. That is done with detours and without.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -1,7 +1,5 @@
 """The worker of the benchmarks: answers with the payload, does nothing else."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 

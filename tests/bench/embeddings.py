@@ -4,8 +4,6 @@ Both sides use the example's model, batcher and index, and run alternately on th
 parti, the caller, the sidecar and the worker share those cores. The model has a thread per core.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

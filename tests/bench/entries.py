@@ -5,8 +5,6 @@ server that writes its head and body separately. The sender's member only routes
 on another one. One failed message fails the run.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

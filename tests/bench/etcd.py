@@ -1,7 +1,5 @@
 """The peer of part (h): a three-member etcd, driven by etcd's own benchmark."""
 
-from __future__ import annotations
-
 import re
 import socket
 import subprocess

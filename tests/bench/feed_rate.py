@@ -5,8 +5,6 @@ SOURCE_AS_JSON`. It starts reading once the file `go` exists, and counts records
 file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

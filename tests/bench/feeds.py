@@ -7,8 +7,6 @@ rate     three workers beside a plain client
 large    commits, snapshots, a rolling update: `--members 50 --partitions 1000 --lease-ms 20000`
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from pathlib import Path

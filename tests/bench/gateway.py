@@ -7,8 +7,6 @@ two gateways, with the same TLS between them. The exit code is 1 if a target is 
 targets are for compiled modules: `make compiled`, then run it with `PYTHONPATH=build/compiled`.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

@@ -1,7 +1,5 @@
 """(d) A durable Raft group of three processes, commands of 64 bytes proposed at the leader."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -5,8 +5,6 @@ reads `start ADDRESS...` with the peers' addresses from stdin. The leader then r
 WRITERS COMMANDS_PER_BATCH SECONDS` and answers each with one JSON line.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """(k) The leader's cost as members and partitions grow."""
 
-from __future__ import annotations
-
 import gc
 import sys
 import time

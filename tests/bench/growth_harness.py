@@ -5,8 +5,6 @@ checked or recorded, so a step's CPU time is the product's alone. Only members w
 input take a step. The first FULL_MEMBERS and the last are whole members, the others `LightMember`s.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable

@@ -5,8 +5,6 @@ A thousand whole members would apply every grant a thousand times and hold gigab
 follower instead of applying entries, and releases a moving partition without router or worker.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 

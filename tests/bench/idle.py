@@ -1,7 +1,5 @@
 """(f) placement of a large cluster, (g) memory of an idle sidecar."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Sequence

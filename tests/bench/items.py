@@ -5,8 +5,6 @@ split, and items are removed and added again. A heartbeat is late if it follows 
 coroutine's successor.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

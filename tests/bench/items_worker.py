@@ -5,8 +5,6 @@ is answered with the items running in its partition, as {name: [data, start time
 number if it has the header `count`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

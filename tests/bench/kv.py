@@ -4,8 +4,6 @@ Callers are closed loops on one client of one sidecar: the leader's, or another 
 and reads go to the leader first. Keys are drawn from a fixed number, values have 64 bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import tempfile

@@ -5,8 +5,6 @@ drained, and then three are restarted one after another; all calls enter through
 are idempotent, so one that is cut off runs again, which the workers' log shows.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

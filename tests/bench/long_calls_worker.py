@@ -1,7 +1,5 @@
 """The worker of `long_calls`: for the payload `ID SECONDS`, it logs the ID and sleeps."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

@@ -4,8 +4,6 @@
 CPU time of idle members beside those of the last release, whose modules are plain.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

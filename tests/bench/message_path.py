@@ -1,7 +1,5 @@
 """Messages from a client on one sidecar to the workers of other sidecars."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import tempfile

@@ -9,8 +9,6 @@ Each crash has a new cluster. In a used one, pins would keep partitions from the
 member that has been killed before would count as flapping.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import tempfile

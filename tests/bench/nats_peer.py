@@ -1,7 +1,5 @@
 """The peer of the parts `messages` and `network`: one NATS server with its responders."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import tempfile

@@ -4,8 +4,6 @@ A shared method gathers 1,000 calls of a shared method that waits 100 ms. Both v
 cluster of one member, and their rounds alternate.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import statistics

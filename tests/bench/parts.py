@@ -1,7 +1,5 @@
 """The parts of the benchmark. In each, parti and its peer stay up and are measured alternately."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import product

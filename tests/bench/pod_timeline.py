@@ -1,7 +1,5 @@
 """Watches the pods of a namespace, and notes when each one reaches the stages of its life."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """The results of a benchmark run, as JSON and as the tables of docs/reference/performance.md."""
 
-from __future__ import annotations
-
 import math
 import os
 import platform

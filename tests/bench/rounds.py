@@ -1,7 +1,5 @@
 """Alternates the sides of a comparison until its ratio is known well enough."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Callable, Sequence

@@ -7,8 +7,6 @@ without retries. The run needs root, and starts a testbed unless PARTI_KUBECONFI
 It exits with 1 if the PartiCluster misses a target.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

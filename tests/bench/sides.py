@@ -1,7 +1,5 @@
 """One side of a comparison: its running servers, and the CPU time that a run costs them."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import time

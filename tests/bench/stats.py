@@ -1,7 +1,5 @@
 """Small statistics of measured runs: quantiles of one run, medians with spread of several."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from itertools import accumulate

@@ -3,8 +3,6 @@
 A client on one sidecar reads from a worker beside another. Run `python -m tests.bench.streams`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import statistics

@@ -1,7 +1,5 @@
 """Every benchmark runs, at a size that only shows that it still works."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The arithmetic of `make bench`."""
 
-from __future__ import annotations
-
 import itertools
 import socket
 import subprocess

@@ -5,8 +5,6 @@ has imported OpenTelemetry, is the sender and the worker. The cases alternate; t
 medians of rounds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import tempfile

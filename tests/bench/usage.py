@@ -1,7 +1,5 @@
 """Reads the CPU time and the memory of processes (Linux only)."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections import defaultdict

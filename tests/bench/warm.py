@@ -4,8 +4,6 @@
 with and without memory. `pauses` measures the pause of a move by the size of its memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

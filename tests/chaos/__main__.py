@@ -1,7 +1,5 @@
 """`python -m tests.chaos`: real processes under faults; see docs/internals/correctness.md."""
 
-from __future__ import annotations
-
 from tests.process.chaos.command import main
 
 if __name__ == "__main__":

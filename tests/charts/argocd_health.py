@@ -1,7 +1,5 @@
 """Run the manual's health check for Argo CD."""
 
-from __future__ import annotations
-
 import subprocess
 
 import yaml

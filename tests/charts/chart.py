@@ -1,7 +1,5 @@
 """Helpers that render the chart, and the sets of values that the tests use."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from functools import cache

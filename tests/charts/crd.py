@@ -1,7 +1,5 @@
 """Access to the CRD's schema, shared by the tests of this folder."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import cache
 from pathlib import Path

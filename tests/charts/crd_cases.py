@@ -4,8 +4,6 @@ The tests of this folder check bounds and types against the JSON schema, and tha
 a case. The tests in tests/kube try every case on a real API server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Runs Prometheus's promtool on the alerts of the rendered chart."""
 
-from __future__ import annotations
-
 import subprocess
 
 import yaml

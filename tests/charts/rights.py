@@ -1,7 +1,5 @@
 """The RBAC permissions that the chart grants the operator, as (group, resource, verb)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import product
 from typing import Any

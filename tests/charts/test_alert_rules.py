@@ -1,7 +1,5 @@
 """Prometheus accepts the chart's alerts, and fires them only for failing series."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.charts.promtool import evaluate, promtool

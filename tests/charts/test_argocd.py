@@ -1,7 +1,5 @@
 """The health check for Argo CD, run by Lua on the statuses that the operator writes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The CRD and the operator accept every example in the reference and the guide to pods."""
 
-from __future__ import annotations
-
 import re
 
 import jsonschema

@@ -1,7 +1,5 @@
 """The chart's webhook: off unless asked for, and wired to the operator that answers it."""
 
-from __future__ import annotations
-
 import helm_python
 import pytest
 

@@ -5,8 +5,6 @@ against the CRD, because the API server silently drops unknown fields, and the o
 in the status.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

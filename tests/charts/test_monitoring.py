@@ -1,7 +1,5 @@
 """Alerts and dashboards name metrics that exist, and every alert has its runbook."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`helm upgrade --reuse-values`: today's templates with all the values of the released chart."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The operator's rights are what it needs and no more."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.children import children

@@ -1,7 +1,5 @@
 """The pod of `helm test` waits for the operator, since `helm template` starts both at once."""
 
-from __future__ import annotations
-
 import io
 import sys
 import time

@@ -1,7 +1,5 @@
 """`python -m tests.conformance PATH...`: run scripts; exit code 0 if every step passed."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Run `simple`, `enter-joint` and `leave-joint` steps on a tracker that starts empty."""
 
-from __future__ import annotations
-
 from parti_raft.changer import Changed, Changer
 from parti_raft.errors import ConfChangeError, ConfChangeReason
 from parti_raft.sizes import NO_LIMIT

@@ -1,7 +1,5 @@
 """Parser of data-driven scripts: steps of a command, optional input, and the expected output."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A group of members in one process, driven step by step by interaction scripts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Run interaction steps on a group of members; see `Group` for what the members do."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from random import Random

@@ -1,7 +1,5 @@
 """Text forms of Raft's values as the scripts expect them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
 

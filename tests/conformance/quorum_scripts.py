@@ -4,8 +4,6 @@ Each result is computed in several ways that must agree; a disagreement shows up
 and so fails the step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from parti_raft.quorum import (

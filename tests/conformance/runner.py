@@ -1,7 +1,5 @@
 """Run script files and count steps."""
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The given conformance scripts, one test per file."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The agent example: two tabs in Chromium, against a real cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """The examples of entities: the cart as its pod runs it, and the twin in a sandbox."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """The demo's database: fenced by the epoch, idempotent by the message, all or nothing."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing

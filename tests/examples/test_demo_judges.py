@@ -1,7 +1,5 @@
 """The demo's checks: its input, the expected counts, the workers' records and the moves."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

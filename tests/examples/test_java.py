@@ -1,7 +1,5 @@
 """examples/java keeps its balances through changes of members, and its page tells the truth."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import shlex

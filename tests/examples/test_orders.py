@@ -1,7 +1,5 @@
 """examples/orders loses no record and runs no region twice, with a real NATS and real faults."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """The quota example, and docs/build/gateway/grpc.md, which runs it."""
 
-from __future__ import annotations
-
 import grpc
 import jsonschema
 import pytest

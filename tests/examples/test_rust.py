@@ -1,7 +1,5 @@
 """examples/rust keeps its counters through moves and kills, and its page tells the truth."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """The search example: its answers, its loads and its memory, also while members come and go."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """The tickets example: its README.md, and a sale on PostgreSQL while members come and go."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

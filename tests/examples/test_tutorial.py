@@ -1,7 +1,5 @@
 """The tutorial, followed as a reader would."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

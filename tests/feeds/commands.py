@@ -1,7 +1,5 @@
 """Run the CLI and other programs, while servers on the test's event loop keep running."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

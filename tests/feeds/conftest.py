@@ -1,7 +1,5 @@
 """Shared brokers and handlers, and shorter poll and retry intervals for feeds."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, closing
 from functools import cache

@@ -1,7 +1,5 @@
 """The fenced database of docs/build/feeds.md, with the statements of that page, in SQLite."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Measure the cost of a feed in a large cluster: commits, snapshots, and rolling-update time."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """The database that real workers write to, and counts of repeated and reordered records."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any

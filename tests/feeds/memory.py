@@ -1,7 +1,5 @@
 """An in-memory source, a recording handler, and helpers that read checkpoints."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncGenerator, Callable

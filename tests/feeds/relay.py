@@ -1,7 +1,5 @@
 """A TCP relay between a client and a broker, which alters the replies."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable

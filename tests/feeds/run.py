@@ -1,7 +1,5 @@
 """A real cluster that reads real brokers under steady load, and the faults to inject into it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

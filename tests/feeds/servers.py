@@ -1,7 +1,5 @@
 """Real brokers on loopback: nats-server, redis-server and Apache Kafka."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Create a source by broker kind, importing only that broker's client."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import Any
 

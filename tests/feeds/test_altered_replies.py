@@ -1,7 +1,5 @@
 """Redis and Kafka replies that are lost, repeated or reordered. test_nats.py covers NATS."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 

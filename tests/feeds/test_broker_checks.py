@@ -1,7 +1,5 @@
 """The health check of a feed follows its real broker."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

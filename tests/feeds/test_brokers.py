@@ -1,7 +1,5 @@
 """One suite for every source, against the real server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

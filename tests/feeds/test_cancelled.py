@@ -1,7 +1,5 @@
 """User code that cancels its own task, as a watchdog does, counts as failed and is retried."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncGenerator

@@ -1,7 +1,5 @@
 """Real sidecars, workers and brokers under faults; `python -m tests.bench.feeds` has full sizes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`parti feeds` beside a running worker."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

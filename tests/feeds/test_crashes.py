@@ -1,7 +1,5 @@
 """A record that kills its worker is counted, delayed and finally stored as a dead letter."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Exactly one effect, with the position in the application's database."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Behaviour common to all sources, with an in-memory one: order, positions, leases, failures."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A stored position whose epoch is higher than the partition's, as after a restore by hand."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 from typing import Any

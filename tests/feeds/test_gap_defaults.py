@@ -1,7 +1,5 @@
 """By default, a feed stops where retention has deleted unread records, and reports other gaps."""
 
-from __future__ import annotations
-
 import pytest
 from redis.asyncio import Redis
 

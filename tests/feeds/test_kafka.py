@@ -1,7 +1,5 @@
 """Kafka: compacted transactions, exact dead letters, and brokers that change their address."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """Direct messages run in the partition of their key's records, whatever hash the broker uses."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Any

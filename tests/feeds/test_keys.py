@@ -1,7 +1,5 @@
 """Keys as tokens, subject templates, and the hashes of brokers."""
 
-from __future__ import annotations
-
 import pytest
 from aiokafka.partitioner import DefaultPartitioner
 from hypothesis import HealthCheck, given, settings

@@ -4,8 +4,6 @@ Each case damages one stream, which three workers read with one feed for each wa
 position. The old records have one key, so the other partition gets its position by skipping them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

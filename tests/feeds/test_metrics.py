@@ -1,7 +1,5 @@
 """Sidecars export metrics from the checkpoints of their own partitions."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import parti

@@ -1,7 +1,5 @@
 """JetStream: preparing streams, consumers, and servers in a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """A position in a stream with deleted records is lost only if a record proves that."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """NATS: records deleted in the middle of a stream, markers, dead letters and creation times."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import socket

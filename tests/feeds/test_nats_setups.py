@@ -1,7 +1,5 @@
 """NATS as it runs in production: limits, permissions, leaf nodes, and a cluster behind one URL."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from functools import partial

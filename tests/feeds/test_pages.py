@@ -1,7 +1,5 @@
 """Run the code of the pages on feeds and the bridge example unchanged."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

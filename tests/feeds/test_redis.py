@@ -1,7 +1,5 @@
 """Redis: deleted entries, exact dead letters, URL options, fail-overs, Sentinel and Cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from datetime import UTC, datetime

@@ -4,8 +4,6 @@ A relay passes on one command at a time, so the changes also fall between those 
 `PARTI_SEED=7` replays one history.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

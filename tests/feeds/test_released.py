@@ -1,7 +1,5 @@
 """Today's worker continues from the positions of each release, in every broker."""
 
-from __future__ import annotations
-
 import asyncio
 from subprocess import PIPE
 

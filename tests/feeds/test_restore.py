@@ -1,7 +1,5 @@
 """A cluster that reads a real broker is backed up under load, destroyed and restored."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from pathlib import Path

@@ -2,8 +2,6 @@
 certificate.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Iterator

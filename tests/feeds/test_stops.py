@@ -1,7 +1,5 @@
 """A feed that has asked for a position waits for one, and proofs survive a handover."""
 
-from __future__ import annotations
-
 import contextlib
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """A call to a broker that never returns is given up and repeated."""
 
-from __future__ import annotations
-
 import asyncio
 
 import parti

@@ -1,7 +1,5 @@
 """A URL that cannot be read is refused at once, and no part of its password is shown."""
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Callable
 from functools import partial

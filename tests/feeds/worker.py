@@ -5,8 +5,6 @@ test's `Ledger`, which is also notified of callbacks. It can answer any call wit
 effect with a delay in seconds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

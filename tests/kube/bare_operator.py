@@ -1,7 +1,5 @@
 """The operator's process on a bare control plane, with only the rights of `install.yaml`."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

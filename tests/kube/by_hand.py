@@ -3,8 +3,6 @@
 It stays until `kube-down`; the tests use it when `PARTI_KUBECONFIG` names its kubeconfig.
 """
 
-from __future__ import annotations
-
 import sys
 
 import click

@@ -5,8 +5,6 @@
 `PARTI_KUBE_IMAGES` names the images to use.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator, Mapping

@@ -5,8 +5,6 @@ cluster. Only low-priority work runs concurrently (`tools/beside.py`). If no clu
 they are skipped with a one-line reason.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Generator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor

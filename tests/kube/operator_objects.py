@@ -1,7 +1,5 @@
 """Objects and setup shared by the tests of the operator against a real API server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

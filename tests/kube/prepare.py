@@ -3,8 +3,6 @@
 `make kube` builds the same programs and images on demand. CI runs this earlier, as its own step.
 """
 
-from __future__ import annotations
-
 import sys
 
 from tests.kube import parti_images

@@ -4,8 +4,6 @@ A kubectl call costs 0.1 s of CPU, too much for polling beside the measured load
 every authentication method of a kubeconfig, and listens on a private Unix socket.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

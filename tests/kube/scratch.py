@@ -1,7 +1,5 @@
 """Scratch namespaces for tests, and a dump of their contents for failure reports."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

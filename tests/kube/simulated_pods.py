@@ -4,8 +4,6 @@
 `run_pods` does the work of the StatefulSet controller and the kubelets, but never replaces a pod.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from unittest.mock import patch

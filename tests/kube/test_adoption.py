@@ -1,7 +1,5 @@
 """A restored cluster is adopted where the API server checks owner references, as on OpenShift."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

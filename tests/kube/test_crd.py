@@ -4,8 +4,6 @@ The tests use a copy of the CRD with its own group and plural. So a chart on the
 disturbed, and `kubectl get particlusters`, which caches groups, never resolves to the copy.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Every child gets what the spec says, even where a real API server keeps or refuses fields."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The real `kubectl kustomize` renders overlays on `manifests`. No cluster is needed."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

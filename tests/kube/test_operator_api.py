@@ -3,8 +3,6 @@
 These tests check that the in-memory API of the operator's tests behaves like the real one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -3,8 +3,6 @@
 The pods of these clusters never run: their image does not exist, and the tests do not need them.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """`make images REGISTRY=...` of docs/run/kubernetes.md, with buildah and a registry on loopback."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The steps of docs/run/autoscaling.md keep a cluster's size, with kubectl and with Helm."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

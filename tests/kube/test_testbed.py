@@ -1,7 +1,5 @@
 """The testbed is a real Kubernetes, and its faults work as the other tests assume."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -4,8 +4,6 @@ The API server and the operator are real, and the pods are simulated. Each webho
 with one cluster, and all of them run concurrently.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 The server is a process, because the testbed's API server has a network of its own.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import ssl

@@ -1,7 +1,5 @@
 """Every form of a Python handler, around work that a test holds up and records."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import threading

@@ -5,8 +5,6 @@ one reading. A first run finds the readings, so no test names them. The lease cl
 such jumps and by `advance`, so the machine's load does not decide when a lease ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """Every form of handler is checked just before its code begins, and none begins twice."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import threading

@@ -1,7 +1,5 @@
 """No work of a Python program begins after its lease or lock, wherever the program is paused."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """`python -m tests.lincheck PATH...`: judge histories; exit code 0 if no verdict is wrong."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

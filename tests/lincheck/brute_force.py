@@ -4,8 +4,6 @@ It shares neither search nor model with the real checker: the steps' meaning is 
 second time. It is usable for a handful of operations only.
 """
 
-from __future__ import annotations
-
 from tests.lincheck.history import History, Operation
 from tests.lincheck.steps import Append, Cas, CasRefused, Read, State, Step, Write
 

@@ -1,7 +1,5 @@
 """A configuration of the search: which operations are taken, and the state they left."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum

@@ -5,8 +5,6 @@ operations back in reverse order restores the list exactly. The events that stan
 answer are the calls of the operations that may come next.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from tests.lincheck.history import Operation

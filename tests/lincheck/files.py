@@ -1,7 +1,5 @@
 """Files of histories and the verdicts given beside them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path

@@ -8,8 +8,6 @@ number, a string, or a pair `[expected new]`; a keyword such as `:timed-out` is 
 value. The parsers are strict: a line that is not understood is an error, not a line less.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -10,8 +10,6 @@ effect decides how an operation enters the history:
   invocation, or never.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 

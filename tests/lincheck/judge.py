@@ -3,8 +3,6 @@
 A history is linearizable exactly if its operations on each key are (Herlihy and Wing's locality).
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass
 from enum import Enum

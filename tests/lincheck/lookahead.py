@@ -9,8 +9,6 @@ A key with appends only grows until it is overwritten: the state must be a begin
 read answered next returned, or a write of such a beginning must still be there.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Seeded random histories: arbitrary small ones, and ones that a real store could have made."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from random import Random

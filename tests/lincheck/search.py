@@ -17,8 +17,6 @@ taking one is a choice that is never forced. What keeps the search small loses n
 - `Lookahead` prunes some configurations that cannot succeed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum

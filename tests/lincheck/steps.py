@@ -7,8 +7,6 @@ to know no more than the members of `Step`. Another store is judged by giving it
 The state of a register is its value, `None` while absent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass
 from enum import Enum

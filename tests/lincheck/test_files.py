@@ -1,7 +1,5 @@
 """The command: files found, verdicts compared, totals and exit codes."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

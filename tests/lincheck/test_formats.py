@@ -1,7 +1,5 @@
 """Both text formats are parsed, and no line is skipped silently."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.lincheck.formats import parse

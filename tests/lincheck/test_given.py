@@ -1,7 +1,5 @@
 """The histories with known verdicts, one test per file."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

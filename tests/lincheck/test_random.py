@@ -1,7 +1,5 @@
 """The checker against one that tries everything, and on histories good or bad by construction."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

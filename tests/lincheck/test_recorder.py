@@ -1,7 +1,5 @@
 """The histories that the recorder builds from events."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.lincheck.history import HistoryError, Operation, Recorder

@@ -1,7 +1,5 @@
 """Small histories made by hand, and what each rule that keeps the search small is worth."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ parti's own programs parse their lines, and the names in any line must exist (`m
 `parsers.py` gives the lines of kubectl and helm to those programs.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Checks that the files, targets and objects named in a command line exist in the project."""
 
-from __future__ import annotations
-
 import json
 import pydoc
 import re

@@ -1,7 +1,5 @@
 """Load a code block of the manual as a module."""
 
-from __future__ import annotations
-
 import sys
 from types import ModuleType
 

@@ -1,7 +1,5 @@
 """The pages of the manual, and the code on them."""
 
-from __future__ import annotations
-
 import ast
 import re
 import shlex

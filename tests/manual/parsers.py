@@ -4,8 +4,6 @@ With `--help` they check subcommands and options, and contact nothing. The testb
 programs, so the test that calls this is among those of Kubernetes.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

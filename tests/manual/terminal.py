@@ -1,7 +1,5 @@
 """Follow a page as a reader does: save its programs, type its commands, compare their output."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

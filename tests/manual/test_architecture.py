@@ -1,7 +1,5 @@
 """Every file and name that ARCHITECTURE.md and the internal pages mention exists."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

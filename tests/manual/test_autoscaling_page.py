@@ -1,7 +1,5 @@
 """The manifests and queries of docs/run/autoscaling.md. Scenarios on Kubernetes run its HPAs."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import textwrap

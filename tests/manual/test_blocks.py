@@ -1,7 +1,5 @@
 """No page has a code block or a command that no test runs or compares."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The three pages on entities, followed as a reader would."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

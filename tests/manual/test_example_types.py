@@ -1,7 +1,5 @@
 """The manual's Python examples pass mypy and pyright, apart from the names that they leave open."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

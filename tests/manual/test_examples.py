@@ -1,7 +1,5 @@
 """The programs, sessions and SQL of the pages do what the pages say."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

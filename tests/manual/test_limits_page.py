@@ -1,7 +1,5 @@
 """Each limit of the manual has a test, and agrees with related limits and with the other SDKs."""
 
-from __future__ import annotations
-
 import math
 import re
 

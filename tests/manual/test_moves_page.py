@@ -1,7 +1,5 @@
 """The session and figures of docs/run/moves.md. tests/parti/test_warm.py runs its warm worker."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

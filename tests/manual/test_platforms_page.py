@@ -3,8 +3,6 @@
 `tests/parti_operator/injection/test_meshes.py` runs the page's blocks on meshes.
 """
 
-from __future__ import annotations
-
 import re
 
 import kubernetes_validate

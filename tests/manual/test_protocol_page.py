@@ -1,7 +1,5 @@
 """What docs/sdk-authors/protocol.md promises to clients in other languages."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

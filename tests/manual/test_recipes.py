@@ -1,7 +1,5 @@
 """The recipes for entities, the page on query tables, and the shop's list."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """Tables and names on the pages are those of the code. `tests/manual` has their code blocks."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import shutil

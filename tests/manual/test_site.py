@@ -1,7 +1,5 @@
 """The site of `make docs`, in a real browser that can reach only this machine."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path

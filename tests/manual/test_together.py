@@ -1,7 +1,5 @@
 """The guide together.md: its commands, its test, and its recipes with each step held back."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

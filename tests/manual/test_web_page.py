@@ -1,7 +1,5 @@
 """The guide to a web application, followed as a reader would."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

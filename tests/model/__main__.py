@@ -1,7 +1,5 @@
 """`make model`: checks the models with spin, and then each of them without each guard."""
 
-from __future__ import annotations
-
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from shutil import which

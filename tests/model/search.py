@@ -7,8 +7,6 @@ To print the steps of a counterexample, copy the model into an empty folder and 
     spin -DREMOVED=new_leader_waits -DONLY=G1 -t -p -g ownership.pml
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

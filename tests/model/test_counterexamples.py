@@ -1,7 +1,5 @@
 """The runtime withstands the steps that break `turn.pml` when one of its guards is removed."""
 
-from __future__ import annotations
-
 from asyncio import ensure_future, gather
 
 import pytest

@@ -1,7 +1,5 @@
 """The models' guards name code and mutants that exist, and a cut-off search does not pass."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -4,7 +4,6 @@ Exits with 0 if every mutant was killed, 1 if one survived, and 2 if one could n
 """
 
 # ruff: noqa: T201 - a program that prints
-from __future__ import annotations
 
 import argparse
 import signal

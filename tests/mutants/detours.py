@@ -1,7 +1,5 @@
 """Mutants of the search for detours, and of the move of a stream to another path."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

@@ -1,7 +1,5 @@
 """Mutants of storage, snapshot transfer, joining and handshakes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

@@ -1,7 +1,5 @@
 """Mutants of entities: each call has one effect, despite retries, moves and splits."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

@@ -1,7 +1,5 @@
 """Mutants of feeds: which records may run, and which position is stored."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

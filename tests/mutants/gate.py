@@ -7,8 +7,6 @@ test fails by an assertion or by the product's own checks, and *survives* if all
 fault.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed

@@ -1,7 +1,5 @@
 """Mutants of the checks of the lease that precede a Python handler's code."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

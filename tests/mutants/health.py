@@ -1,7 +1,5 @@
 """Mutants of the rules by which an unhealthy member gives up its partitions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

@@ -1,7 +1,5 @@
 """Mutants of leases on both sides, of the gate, and of gaining and losing leadership."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

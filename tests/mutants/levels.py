@@ -1,7 +1,5 @@
 """Mutants of the cluster's level, which would crash old versions or block new ones."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

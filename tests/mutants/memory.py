@@ -1,7 +1,5 @@
 """Mutants of warm moves, which would let a worker start with stale or partial memory."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

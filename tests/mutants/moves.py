@@ -1,7 +1,5 @@
 """Mutants of announced moves, which would cut a call off, stall a drain or break older members."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

@@ -4,8 +4,6 @@ The line is identified by file, function and text. So a mutant survives edits el
 and is rejected as soon as the line itself changes.
 """
 
-from __future__ import annotations
-
 import ast
 from dataclasses import dataclass
 from pathlib import Path

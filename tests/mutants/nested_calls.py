@@ -1,7 +1,5 @@
 """Mutants of the room that calls which wait leave to their callees."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

@@ -2,8 +2,6 @@
 
 # ruff: noqa: E501 - source lines are quoted verbatim
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

@@ -1,7 +1,5 @@
 """Mutants of the rules that keep a cluster serving through stops, slow disks and restarts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

@@ -1,7 +1,5 @@
 """Mutants of membership changes, reads and the replica."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

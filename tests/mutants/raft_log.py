@@ -2,8 +2,6 @@
 
 # ruff: noqa: E501 - lines of the product as they stand there
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

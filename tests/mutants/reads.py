@@ -1,7 +1,5 @@
 """Mutants of the order of an entity's reads and turns."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

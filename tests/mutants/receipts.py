@@ -1,7 +1,5 @@
 """Mutants of remembered calls whose answers stay in the database."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

@@ -1,7 +1,5 @@
 """Mutants of the guards by which a bad release costs one pod."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

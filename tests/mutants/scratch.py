@@ -5,8 +5,6 @@ folders therefore come first on the path, and `witness` verifies in every run th
 from elsewhere.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Mutants of the operator's repeats of late writes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

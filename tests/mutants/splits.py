@@ -1,7 +1,5 @@
 """Mutants of splits, which would give a key two owners, reorder it or leave it unfenced."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

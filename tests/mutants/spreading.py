@@ -1,7 +1,5 @@
 """Mutants of the rules by which the operator moves voters apart."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

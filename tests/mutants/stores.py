@@ -1,7 +1,5 @@
 """Mutants of the key-value store: sessions, comparisons, watches, locks and reads."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.mutant import Mutant

@@ -1,7 +1,5 @@
 """All mutants. The `FAST` ones run in every test run."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.mutants.detours import DETOURS

@@ -1,7 +1,5 @@
 """The mutation runner: what counts as a kill, what does not, and its cleanup."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """raft-bugs.md names every one of the 52 bugs, tests that exist, and the right mutants."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 

@@ -1,7 +1,5 @@
 """Find test names by parsing the files, without importing them."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

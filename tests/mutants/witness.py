@@ -4,8 +4,6 @@ It has no project imports, because it is copied into the scratch copy. The repor
 which is missing if pytest did not finish.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -4,8 +4,6 @@ A case is for a queue with `slots` places. Of each caller, the last `kept` calls
 time. Answers must use the share `useful` of the capacity from `from_ms` to `until_ms`.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from functools import partial

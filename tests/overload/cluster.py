@@ -5,8 +5,6 @@ worker is a model of the rule in `docs/sdk-authors/protocol.md`, around the prod
 There is no Raft, and no fault: `tests/sim` has those.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import defaultdict, deque
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The cases of overload with work that takes CPU, for the simulation and the benchmark."""
 
-from __future__ import annotations
-
 from tests.overload.workloads import Job
 
 WORK_MS, LOADS = (1, 20, 100), (0.5, 1.3, 3)

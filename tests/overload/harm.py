@@ -7,8 +7,6 @@ That comparison cannot see harm that the plain run does too, such as an unfair o
 seven properties take their timeouts from what a caller needs by itself.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import defaultdict
 from dataclasses import replace

@@ -5,8 +5,6 @@ one does not. Callers must be open-loop: they send at the times of `arrivals_s`,
 cluster answers. The judge reads no clock, so it serves virtual and real time alike.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence

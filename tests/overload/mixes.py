@@ -4,8 +4,6 @@ Each situation takes partitions of its own, adds calls, and says what it expects
 and 2 own the bystanders' keys, and member 3 may be slow. The control run has only the bystanders.
 """
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from dataclasses import replace

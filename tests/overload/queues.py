@@ -4,8 +4,6 @@ Each class takes calls with `send`, runs `slots` of them at once, and reports th
 limits are small, so that a hundred calls make a backlog. Only the handlers are models.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -1,7 +1,5 @@
 """Every client and key gets its share of the budgets in `docs/internals/shared-budgets.md`."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -3,8 +3,6 @@
 `PARTI_SEED=7` replays one seed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import defaultdict

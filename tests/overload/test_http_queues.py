@@ -4,8 +4,6 @@ The server has as many threads as the queue has places, and finishes a request e
 has gone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """The judge of useful work rejects each kind of bad service."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.overload.judge import ANSWERED, REFUSED, UNKNOWN, Call, assert_unharmed, assert_useful

@@ -1,7 +1,5 @@
 """Workers that die with a backlog: from outside, or by one call. `PARTI_SEED=N` replays a run."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 

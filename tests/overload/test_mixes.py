@@ -1,7 +1,5 @@
 """G6 and G8 in virtual time. `PARTI_SEED=7` replays a mix, and `PARTI_SEED=0-99` runs many."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """G8 in virtual time for plain Python handlers, whose backlog exceeds their worker's credits."""
 
-from __future__ import annotations
-
 import heapq
 import random
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Real threads in virtual time. The event loop stands still while one of them runs."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import threading

@@ -4,8 +4,6 @@ A caller sends its next `batch` calls once their time has come and at most `wind
 So one rule describes a stream at a fixed rate, a closed loop, and batch after batch.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """Handlers and counters for the tests of clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

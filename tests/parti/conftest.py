@@ -1,7 +1,5 @@
 """Fixtures of the SDK's tests: a fake sidecar, and waiting for a condition."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest

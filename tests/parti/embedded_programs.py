@@ -1,7 +1,5 @@
 """Run a program as a process beside a fake sidecar."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """A sidecar in this process, with the real store, for tests of the SDK against it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

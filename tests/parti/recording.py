@@ -1,7 +1,5 @@
 """A handler and callbacks that record what the worker calls."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

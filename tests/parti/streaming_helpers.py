@@ -1,7 +1,5 @@
 """A scripted worker that streams its replies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

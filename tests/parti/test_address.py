@@ -1,7 +1,5 @@
 """Where clients and workers find their sidecar."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

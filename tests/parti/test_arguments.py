@@ -1,7 +1,5 @@
 """Arguments as users really pass them are accepted, or rejected at the call with a clear error."""
 
-from __future__ import annotations
-
 import linecache
 import math
 import sys

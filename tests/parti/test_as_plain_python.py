@@ -3,8 +3,6 @@
 Compiled code checks annotations at run time, and its classes and coroutines are not Python's own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import dataclasses

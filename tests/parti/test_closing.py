@@ -1,7 +1,5 @@
 """The errors that pending calls get when their client is closed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from typing import Any

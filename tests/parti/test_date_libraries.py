@@ -1,7 +1,5 @@
 """Calls keep their timeouts under the real freezegun and time-machine."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

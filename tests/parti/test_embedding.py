@@ -1,7 +1,5 @@
 """The SDK inside notebooks, web servers and forks; each program runs as a process."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pickle

@@ -1,7 +1,5 @@
 """Error classes show whether a message ran, and the enums mirror the protocol's."""
 
-from __future__ import annotations
-
 import pickle
 
 import pytest

@@ -1,7 +1,5 @@
 """The hello example, started as a user starts it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import runpy

@@ -1,7 +1,5 @@
 """`send_many` in a client that has reached its limit of pending messages."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

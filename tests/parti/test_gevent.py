@@ -1,7 +1,5 @@
 """The SDK under gevent and eventlet; each program runs as a process."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

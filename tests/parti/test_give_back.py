@@ -1,7 +1,5 @@
 """What a handler knows of its partition and cluster, and messages that it gives back."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 

@@ -1,7 +1,5 @@
 """What a handler leaves in its task or thread does not reach another message."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sqlite3

@@ -1,7 +1,5 @@
 """Named items at a worker and a client, against the fake sidecar."""
 
-from __future__ import annotations
-
 import asyncio
 import bisect
 import contextlib

@@ -1,7 +1,5 @@
 """Plain handlers that send a message and wait for its reply, when they have taken all threads."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from contextlib import asynccontextmanager

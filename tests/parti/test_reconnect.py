@@ -1,7 +1,5 @@
 """The pauses before a client or a worker opens its stream again."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The SDK's streams against sidecars that refuse, misbehave, are silent, or use a unix socket."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import AsyncIterator, Callable, Coroutine

@@ -1,7 +1,5 @@
 """A worker's lineage in a split, and the fencing recipe of docs/run/split.md."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sqlite3

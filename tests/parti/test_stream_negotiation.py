@@ -1,7 +1,5 @@
 """The SDK and a real sidecar agree on the cheapest socket and encoding that both have."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections import Counter

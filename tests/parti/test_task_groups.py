@@ -1,7 +1,5 @@
 """A handler's changes to its task do not affect the next message."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The test tools of `parti.testing`."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The fake sidecar's store: the real store's rules, and the controls for tests."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 The reference for each row of `value_rows.py` is its own result for the built-in value.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 from enum import Enum

@@ -1,7 +1,5 @@
 """Warm moves in the SDK: memory between epochs, and `prepare`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

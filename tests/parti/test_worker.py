@@ -1,7 +1,5 @@
 """How the worker runs handlers: order, concurrency, results, failures."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

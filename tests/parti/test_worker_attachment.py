@@ -1,7 +1,5 @@
 """How a worker attaches, reattaches, hands over and stops."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The life cycle of an epoch at the worker: assigned, revoked, cut off, without a lease."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """Handlers and callbacks that are plain functions, when all threads are busy."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """The public surface as a type checker sees it: checked by mypy, never run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import assert_type
 

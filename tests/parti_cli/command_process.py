@@ -1,7 +1,5 @@
 """Run the command `parti` as a process."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Fixtures that run `parti` in the test process against the fake cluster."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from typing import Any

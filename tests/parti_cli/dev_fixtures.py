@@ -1,7 +1,5 @@
 """Run `parti dev`, and find its processes."""
 
-from __future__ import annotations
-
 from click.testing import CliRunner, Result
 
 from parti_cli.dev.cluster import DevCluster

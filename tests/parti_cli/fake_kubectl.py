@@ -1,7 +1,5 @@
 """Run the plugin with a kubectl whose answers a test sets."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A fake cluster that records the CLI's requests and returns canned replies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A backup, and a fake cluster that saves it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any

@@ -3,8 +3,6 @@
 If STUB_FAIL is set, it exits immediately with that text.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """`parti backup` against a fake sidecar, and the checks of the file format."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

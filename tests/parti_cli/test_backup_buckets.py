@@ -1,7 +1,5 @@
 """Backups at URLs: against an S3 server, Azurite, and servers that refuse requests."""
 
-from __future__ import annotations
-
 import gzip
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Commands that change the cluster: the requests that they send, and what they wait for."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

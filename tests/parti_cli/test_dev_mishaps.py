@@ -1,7 +1,5 @@
 """`parti dev` after accidents: interrupted, killed, moved, copied, no quorum, a closed pipe."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The exit codes of `parti` and the hints in its error messages."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The programs exempt their imports from garbage collection, and nothing else."""
 
-from __future__ import annotations
-
 import gc
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """`parti items`, and the files that it reads."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

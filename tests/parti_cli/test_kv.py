@@ -1,7 +1,5 @@
 """`parti kv` and `parti lock` against a sidecar with the real store."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

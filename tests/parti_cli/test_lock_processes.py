@@ -1,7 +1,5 @@
 """What `parti lock` does to the processes of its command, and what it leaves to them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pty

@@ -1,7 +1,5 @@
 """`parti member set` and `parti prepare-to-stop`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Commands that use the app API."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

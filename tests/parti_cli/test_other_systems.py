@@ -1,7 +1,5 @@
 """The CLI and the sidecar on macOS and Windows, imitated by removing what their Python lacks."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import json

@@ -1,7 +1,5 @@
 """Output where the locale is not UTF-8, and users' text that a terminal would obey."""
 
-from __future__ import annotations
-
 import io
 import json
 import sys

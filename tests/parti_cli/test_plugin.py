@@ -1,7 +1,5 @@
 """`kubectl parti` against a kubectl that answers from files and forwards to the fake cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

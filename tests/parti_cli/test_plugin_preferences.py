@@ -1,7 +1,5 @@
 """A user's kuberc does not change the plugin's calls of kubectl, but its policy still applies."""
 
-from __future__ import annotations
-
 import json
 import sys
 

@@ -1,7 +1,5 @@
 """`kubectl parti restore` and `adopt`, against a model of the API server and the operator."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """`kubectl parti wait` returns only when the status and the pods match the current spec."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

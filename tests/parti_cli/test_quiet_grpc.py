@@ -1,7 +1,5 @@
 """The log lines of gRPC's core appear only if GRPC_VERBOSITY is set."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

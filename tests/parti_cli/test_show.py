@@ -1,7 +1,5 @@
 """The table and JSON output of the read-only commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A table on a terminal looks as rich draws it, without rich's work for each row."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Client certificates on the command line, and the errors for each TLS mismatch."""
 
-from __future__ import annotations
-
 import base64
 import subprocess
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Numbers and settings on the command line, in the spellings that users type and paste."""
 
-from __future__ import annotations
-
 import click
 import pytest
 

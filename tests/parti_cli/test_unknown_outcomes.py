@@ -1,7 +1,5 @@
 """A message or a write that got no answer is not reported as one that did not run."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

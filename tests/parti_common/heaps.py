@@ -5,8 +5,6 @@
 It needs a process of its own, because it counts the work of the real collector.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import itertools

@@ -1,7 +1,5 @@
 """Every command names a missing dependency in one line."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

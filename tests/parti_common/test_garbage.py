@@ -1,7 +1,5 @@
 """The regular collection: when it runs, and which processes get it."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

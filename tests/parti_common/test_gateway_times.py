@@ -1,7 +1,5 @@
 """The gateway's effective times, for times that are set and unset. The values are those of 0.8."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_common.gateway_times import derive_gateway_times

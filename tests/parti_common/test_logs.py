@@ -1,7 +1,5 @@
 """Log output: one line per event, with the values separate from the message."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

@@ -1,7 +1,5 @@
 """Which changes of the gateway's routes give a request another key."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_common.formats.gateway_routes import routes_from_objects

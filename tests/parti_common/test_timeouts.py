@@ -1,7 +1,5 @@
 """The timeouts that are derived from lease, handover, patience and drain."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from parti_common.timeouts import TIMEOUT_MS_MAX, DerivedTimeouts, derive_timeouts

@@ -1,7 +1,5 @@
 """Untraced contexts in a program that loads OpenTelemetry late. tests/traced has the tracers."""
 
-from __future__ import annotations
-
 import sys
 from contextvars import ContextVar, copy_context
 from types import ModuleType

@@ -3,8 +3,6 @@
 It covers what RFC 9110 and RFC 9112 require of a proxy. A number in a comment is a section of them.
 """
 
-from __future__ import annotations
-
 import gzip
 from dataclasses import dataclass, field
 

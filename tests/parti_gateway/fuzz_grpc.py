@@ -5,8 +5,6 @@ event. The gateway must not raise, must send only valid HTTP/2, must give the se
 `parti-*` of the client, and must keep nothing after the connections have closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import logging

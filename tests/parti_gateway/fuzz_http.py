@@ -5,8 +5,6 @@ parsers must accept all that it sends. Each request at the server must have the 
 server reads from it, and each line of the access log must be one JSON object.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """The rig with the protocol gRPC: the test plays clients and servers frame by frame."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, asynccontextmanager
 

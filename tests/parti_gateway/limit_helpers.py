@@ -1,7 +1,5 @@
 """Requests that fill the gateway's limits."""
 
-from __future__ import annotations
-
 from tests.parti_gateway.wire import frame, response
 
 LARGE = 32 << 20  # more than the kernel's buffers hold

@@ -3,8 +3,6 @@
 The test plays the sidecars and the servers. Time passes, and gateways tick, only in `advance`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -3,8 +3,6 @@
 The gateways run on uvloop, as in their process. Client and server read with h11.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

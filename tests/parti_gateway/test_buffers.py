@@ -1,7 +1,5 @@
 """The timeout for connections that do not read."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from parti_gateway.buffers import Buffers

@@ -1,7 +1,5 @@
 """What passes between a gRPC client and its server, and what the gateway answers itself."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

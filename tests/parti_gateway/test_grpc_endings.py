@@ -4,8 +4,6 @@ The client has the usual retry policy for UNAVAILABLE, so a wrong status also sh
 times that the server runs the call. A slow reader keeps its window closed for over a minute.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import asynccontextmanager

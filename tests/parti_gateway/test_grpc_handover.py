@@ -1,7 +1,5 @@
 """gRPC calls when their epoch, their lease or their gateway ends."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

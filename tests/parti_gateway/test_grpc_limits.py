@@ -1,7 +1,5 @@
 """Slow, numerous and flooding gRPC clients harm only themselves."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """gRPC calls in the access log and the metrics, and under a route's timeout and a key's limit."""
 
-from __future__ import annotations
-
 from urllib.parse import unquote
 
 import grpc

@@ -1,7 +1,5 @@
 """The gateway keeps to what a gRPC server announces and accepts, since clients share its calls."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 

@@ -1,7 +1,5 @@
 """Connections while epochs, leases and members end."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

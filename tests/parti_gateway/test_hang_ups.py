@@ -1,7 +1,5 @@
 """When the gateway estimates its clients' timeout, and when it forgets the estimate."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_gateway.owner.hang_ups import WASTED_IN_A_ROW, HangUps

@@ -1,7 +1,5 @@
 """The body that an origin keeps until an owner has admitted the request."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 

@@ -1,7 +1,5 @@
 """Requests that a gateway has held back wait for room in their key, within the wait time."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_gateway import limits

@@ -1,7 +1,5 @@
 """Slow, silent and numerous clients are dropped without harm to the others."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

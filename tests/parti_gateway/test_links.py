@@ -1,7 +1,5 @@
 """Which peers may open a link, its congestion, and WebSockets through a change of certificates."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

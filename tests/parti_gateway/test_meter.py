@@ -1,7 +1,5 @@
 """What the live page counts of requests and calls, and at which member."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

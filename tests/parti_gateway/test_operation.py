@@ -1,7 +1,5 @@
 """The access log, the metrics of responses, a route's timeout and the limit for each key."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

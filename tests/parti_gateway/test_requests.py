@@ -1,7 +1,5 @@
 """What a client and a server see of each other through the gateway."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """When the gateway reuses a connection to the server, and how it closes the others."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Requests beyond the server's limit wait at the owner. `tests/overload` judges the queue."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_common.formats.gateway_routes import routes_from_flags, routes_to_json

@@ -1,7 +1,5 @@
 """Idle peers and slow but steady ones, at the timeouts that the tests of the limits leave out."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

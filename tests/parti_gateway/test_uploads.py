@@ -1,7 +1,5 @@
 """Request bodies that meet an early answer, a slow reader or a closing server, and trailers."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -1,7 +1,5 @@
 """Values stay immutable under `make test-compiled`: mypyc silently drops `frozen=True`."""
 
-from __future__ import annotations
-
 import importlib
 import re
 

@@ -1,7 +1,5 @@
 """HTTP and WebSocket peers for tests, built on h11 and independent of the gateway's code."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import dataclass

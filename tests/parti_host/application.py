@@ -4,8 +4,6 @@ Its kind `Log` behaves like the Python class of that name in `tests.parti.entiti
 program it listens on $PORT and calls $PARTI_URL.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Fixtures for an application, and a sandbox in which the entity host serves it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

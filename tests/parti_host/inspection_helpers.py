@@ -1,7 +1,5 @@
 """Run the commands that inspect entities, and read their rows."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

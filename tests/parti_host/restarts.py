@@ -1,7 +1,5 @@
 """Restart a hosted application slowly."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio import ensure_future
 

@@ -1,7 +1,5 @@
 """A hosted kind that streams, and readers of its events."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """`POST /v1/entities/{Kind}/{method}`, in front of the host and of Python entities."""
 
-from __future__ import annotations
-
 from asyncio import ensure_future, gather
 from urllib.parse import unquote
 

@@ -1,7 +1,5 @@
 """An application that crashes, hangs, is absent, or answers wrongly."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from asyncio import ensure_future, gather

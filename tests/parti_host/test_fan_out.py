@@ -1,7 +1,5 @@
 """Equal subscriptions of a method with `fan_out` share its run after each change."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -1,7 +1,5 @@
 """A stream ends with the second worker that dies with it, over all of its HTTP requests."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """The entity host checks the database for its application."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti.entities.stores import store_at

@@ -1,7 +1,5 @@
 """The examples of entities/languages.md and host-protocol.md do what these pages say."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

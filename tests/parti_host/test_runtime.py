@@ -1,7 +1,5 @@
 """The tests of the entity runtime pass when the same kind is served by another process."""
 
-from __future__ import annotations
-
 from tests.parti.entities.databases import on_both
 from tests.parti.entities.shared_calls import *  # noqa: F403 - tests
 from tests.parti.entities.shared_races import *  # noqa: F403 - tests

@@ -1,7 +1,5 @@
 """The secret by which an application in a web server knows the host."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_host import limits

@@ -1,7 +1,5 @@
 """Generators and cancellation through the call route, for remote kinds and for Python's."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 from typing import Any

@@ -1,7 +1,5 @@
 """Turn ids, headers and resumable turns, as the application sees them."""
 
-from __future__ import annotations
-
 from asyncio import ensure_future
 from contextlib import aclosing
 

@@ -1,7 +1,5 @@
 """The test application after an update: its `lines` are a log, so it speaks protocol 2."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode, urlsplit
 
 from tests.parti.entities.kinds import GATES

@@ -1,7 +1,5 @@
 """How servers end a response and treat its connection, for the tests of both HTTP/1.1 clients."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from dataclasses import dataclass

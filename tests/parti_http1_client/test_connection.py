@@ -1,7 +1,5 @@
 """When a connection to the application stays open for another request."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, closing
 

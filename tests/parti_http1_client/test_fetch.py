@@ -1,7 +1,5 @@
 """`fetch`, which health checks, hooks and the reading of manifests use."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

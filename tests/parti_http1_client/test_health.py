@@ -1,7 +1,5 @@
 """What the health check logs while it waits for the application."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

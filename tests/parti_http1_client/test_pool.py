@@ -1,7 +1,5 @@
 """How long connections stay open that are not reused."""
 
-from __future__ import annotations
-
 from parti_http1_client.dialling import Endpoint
 from parti_http1_client.pool import SPENT_MAX, SPENT_MS, IdlePool
 

@@ -1,7 +1,5 @@
 """Real servers finish the work that follows their event streams, behind real sidecars."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """An in-memory gRPC client on the pure package, and the raw frames of a server."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 
 from parti_http2 import frames

@@ -1,7 +1,5 @@
 """An in-memory gRPC echo server on the pure package, and raw frames to talk to it."""
 
-from __future__ import annotations
-
 import struct
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Coverage-guided fuzzing of both roles: `make fuzz`. A failing input is saved in the folder."""
 
-from __future__ import annotations
-
 import gzip
 import importlib
 import sys

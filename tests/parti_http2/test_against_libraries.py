@@ -1,7 +1,5 @@
 """HPACK and framing agree with the `hpack` and `h2` libraries. The test id holds the seed."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from urllib.parse import unquote

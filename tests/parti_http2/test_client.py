@@ -1,7 +1,5 @@
 """The client's role: against the `h2` library, against this server, and against bad servers."""
 
-from __future__ import annotations
-
 import random
 
 import h2.config

@@ -1,7 +1,5 @@
 """Each limit ends a stream or a connection with the specified code, and is counted."""
 
-from __future__ import annotations
-
 import gzip
 import zlib
 

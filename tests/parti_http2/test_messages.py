@@ -1,7 +1,5 @@
 """Messages arrive whole, wherever DATA frames and socket reads cut them."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

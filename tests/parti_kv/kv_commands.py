@@ -1,7 +1,5 @@
 """Helpers that build and apply commands in the tests of the store."""
 
-from __future__ import annotations
-
 from parti_kv.codec import encode_command
 from parti_kv.commands import (
     ANY_REVISION,

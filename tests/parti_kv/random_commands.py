@@ -1,7 +1,5 @@
 """Random store commands, most of which are valid for the current store."""
 
-from __future__ import annotations
-
 from random import Random
 
 from parti_kv.commands import (

@@ -1,7 +1,5 @@
 """Bytes of commands and snapshots: what is written is read, everything else is refused."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

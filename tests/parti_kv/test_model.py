@@ -1,7 +1,5 @@
 """The store against a model: dictionaries, done naively; with snapshots and repeated writes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from hypothesis import settings

@@ -1,7 +1,5 @@
 """Ordered keys and history, against plain models."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The store, one command at a time."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_kv import limits

@@ -1,7 +1,5 @@
 """Steps that the operator's tests of backups and restores share."""
 
-from __future__ import annotations
-
 from parti_operator.kube.api import POD
 
 

@@ -4,8 +4,6 @@ Defaults are defined only in the CRD, so tests read them from there. As in struc
 missing or null field gets its default, and defaulting then recurses into that value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import deepcopy
 from functools import cache

@@ -1,7 +1,5 @@
 """Encrypted clusters, and edits of their Secrets, for the operator's tests."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from parti_operator import names

@@ -3,8 +3,6 @@
 The answer goes through the operator's real client, so that the client decides what it means.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import dataclass

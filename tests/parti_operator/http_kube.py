@@ -1,7 +1,5 @@
 """An API server on loopback with many nodes and no PartiCluster, for the operator's process."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

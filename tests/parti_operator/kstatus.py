@@ -1,7 +1,5 @@
 """Judge a custom resource by the kstatus convention, as Helm 4 and Flux do."""
 
-from __future__ import annotations
-
 
 def verdict(resource):
     """Return "Current", "InProgress" or "Failed"."""

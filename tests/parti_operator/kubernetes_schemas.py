@@ -1,7 +1,5 @@
 """Validate objects against the Kubernetes schemas of their kinds."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from typing import Any

@@ -5,8 +5,6 @@ on a lost node never does. A pod's name is reused only once it is free, and a di
 its claim. These rules decide whether a member keeps its identity.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from dataclasses import replace

@@ -9,8 +9,6 @@ where raising simulates a lost response. Watch events are delivered at once, unl
 them to make caches stale.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import pickle

@@ -3,8 +3,6 @@
 Each is idempotent, as Kubernetes demands. `EDITS` has edits by hand that must still be reverted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

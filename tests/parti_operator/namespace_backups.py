@@ -1,7 +1,5 @@
 """The loss of a namespace, and its restore by a backup tool."""
 
-from __future__ import annotations
-
 import asyncio
 
 from parti_operator.kube.api import (

@@ -1,7 +1,5 @@
 """Evaluate a NetworkPolicy's ingress rules, as the Kubernetes API defines them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

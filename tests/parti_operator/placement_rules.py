@@ -1,7 +1,5 @@
 """Users' rules for placing pods, and whether the default anti-affinity may be added to each."""
 
-from __future__ import annotations
-
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _NODES = {"matchExpressions": [{"key": "pool", "operator": "Exists"}]}

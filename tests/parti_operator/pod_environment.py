@@ -1,7 +1,5 @@
 """Resolve the environment variables of a pod's sidecar as the kubelet would."""
 
-from __future__ import annotations
-
 from parti_operator.children import stateful_set
 from parti_operator.spec import ClusterSpec
 

@@ -4,8 +4,6 @@
 before or after any action and start a new one, which has none of the old one's memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable

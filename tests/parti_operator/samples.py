@@ -1,7 +1,5 @@
 """Sample PartiClusters for tests of the children: minimal, full and ephemeral."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_operator.spec import ClusterSpec

@@ -1,7 +1,5 @@
 """The operator's admin API client, against a real gRPC server on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

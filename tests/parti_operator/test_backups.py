@@ -1,7 +1,5 @@
 """`spec.backup`: the CronJob, its status and metrics, with a whole operator in memory."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """A whole operator replaces pods in batches and is killed in the middle of one."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """`spec.names` renames a child whose default name is already in use."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.kube.api import EVENT, SERVICE

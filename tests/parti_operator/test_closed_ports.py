@@ -1,7 +1,5 @@
 """The Service and the NetworkPolicy expose no HTTP worker, and open nothing that was closed."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """`spec.commonMetadata` reaches every object but the pods, and changes nothing else."""
 
-from __future__ import annotations
-
 import asyncio
 from copy import deepcopy
 

@@ -1,7 +1,5 @@
 """Namespaces restored by a backup tool, clusters rebuilt on empty disks, and claim metadata."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Users see the schema and the API server enforces it, but the operator follows th
 that only one of them knows either has no effect or has a hidden default.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from copy import deepcopy

@@ -3,8 +3,6 @@
 A change lasts until the status reports the cluster as ready with exactly the wanted pods.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import cache
 

@@ -3,8 +3,6 @@
 Members must be able to reach each other throughout every test; `tls_harness` checks that.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

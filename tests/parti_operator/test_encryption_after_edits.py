@@ -1,7 +1,5 @@
 """Members stay encrypted and connected when users delete, orphan or edit the StatefulSet."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ Each seed changes the images, Secrets, rights and `tls` fields of a new or runni
 restarts its operator. In the end it repairs everything, and the cluster must be encrypted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """A change that would need plaintext is refused with its remedy, and no pod stops for that."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """Members stay encrypted and connected when Secrets are switched, lost or briefly forbidden."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Clusters with ephemeral storage, whose state is deleted with their pods."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -5,8 +5,6 @@ By default each kind of request gets a brief and a lasting answer, chosen by a s
 `PARTI_ALL_ANSWERS=1` it gets all of them, which takes minutes. A test's id names its case.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,8 +4,6 @@ The planner's decisions are tested in `plan/`. These tests check that observatio
 status writes work together, also with crashes, API errors and stale caches.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

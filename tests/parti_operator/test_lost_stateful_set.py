@@ -1,7 +1,5 @@
 """A deleted StatefulSet is recreated unchanged, so an upgrade still waits for a rollout slot."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The console script reports each startup failure in one line, with its exit code."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

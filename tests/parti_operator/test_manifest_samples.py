@@ -1,7 +1,5 @@
 """Every sample in manifests/samples is a valid spec and produces valid Kubernetes objects."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

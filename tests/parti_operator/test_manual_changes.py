@@ -1,7 +1,5 @@
 """A cluster survives manual scaling to zero, and recreation with fewer replicas."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """An invalid quantity is named with its field, its value and a valid spelling."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_common.kube.quantities import misspelt_quantities

@@ -1,7 +1,5 @@
 """Names stay within the Kubernetes limits for the longest cluster name and ordinal."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

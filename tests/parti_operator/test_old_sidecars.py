@@ -1,7 +1,5 @@
 """The operator changes nothing in a cluster whose running sidecars are older than it supports."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

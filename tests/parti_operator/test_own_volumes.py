@@ -1,7 +1,5 @@
 """The application's own volume claims, alongside the members' data claims."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The status lists pending changes during a pause and between the steps of enabling TLS."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """What a pipeline and its user learn from the whole operator: verdicts, warnings and Events."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

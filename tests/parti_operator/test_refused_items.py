@@ -1,7 +1,5 @@
 """The whole reconcile loop when the leader rejects `spec.items`."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A volume size that Kubernetes refuses stays out of the status, so that it can be reverted."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Only the operator deletes a member's claim, and only after it has removed the member."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """An operator upgrade reaches the clusters one rollout slot at a time, despite faults."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """A spec must not give a server a fault, and a cluster that already has one keeps running."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 

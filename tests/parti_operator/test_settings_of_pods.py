@@ -1,7 +1,5 @@
 """At any point in a roll, a restarting sidecar reads the settings that it started with."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The operator leaves other tools their Secrets, and opens the application only as far as asked."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest import mock
 

@@ -3,8 +3,6 @@
 The pods' statuses are those that a kubelet and a scheduler write.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """While changes are blocked, all members still serve and their certificates are renewed."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

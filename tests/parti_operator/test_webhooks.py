@@ -3,8 +3,6 @@
 `tests/kube/test_webhooks.py` runs the same webhooks against a real API server.
 """
 
-from __future__ import annotations
-
 import asyncio
 from copy import deepcopy
 

@@ -1,7 +1,5 @@
 """A rig whose pods start and stop as slowly as on the testbed, to time changes in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 from parti_operator.kube.api import POD

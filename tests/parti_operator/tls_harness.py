@@ -4,8 +4,6 @@ It checks that the members of a cluster can always reach each other in both dire
 certificate, CAs and mode that each has loaded.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from functools import lru_cache

@@ -3,8 +3,6 @@
 `run_virtual(main())` runs a coroutine on it. A deadlock fails at once instead of hanging.
 """
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 from collections.abc import Coroutine

@@ -4,8 +4,6 @@ The synchronous driver form: everything is persisted and applied at once. Links 
 messages held back; nothing is random (election timeouts are the longest possible ones).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -15,7 +15,6 @@ terms at an index imply equal logs up to it; each member's own invariants.
 """
 
 # ruff: noqa: T201 - a program that prints
-from __future__ import annotations
 
 import argparse
 import pickle

@@ -1,7 +1,5 @@
 """What must hold in one member at any moment; a failure is a bug of `parti_raft`."""
 
-from __future__ import annotations
-
 from parti_raft.changer import check_configuration
 from parti_raft.core import Core
 from parti_raft.log import RaftLog

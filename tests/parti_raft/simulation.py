@@ -10,8 +10,6 @@ logs that share an entry share everything before it, a new leader holds all comm
 and the local invariants of the member that acted.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any

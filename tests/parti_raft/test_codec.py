@@ -1,7 +1,5 @@
 """Raft messages on the wire: whatever is encoded comes back, whatever is damaged is refused."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The exhaustive search finds no violation in the core, and detects injected bugs."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_raft.core import Core

@@ -1,7 +1,5 @@
 """The request reader accepts and refuses the same input as h11, except for ambiguous forms."""
 
-from __future__ import annotations
-
 import random
 import re
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The HTTP server over real sockets: responses, limits and the closing of connections."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -3,8 +3,6 @@
 Sockets are real. The connection's clock advances only when the test moves it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`Streaming` handlers over real sockets: events, hang-ups, slow readers and keep-alives."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The invariants of a member and its router, for tests and the simulator."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from parti_shard.member.member import Member

@@ -6,8 +6,6 @@ take `HOP_MS`. A member's invariants are checked after each `poll`, and G1 after
 one member's gate admits a partition. Nothing is random: the lowest id always campaigns first.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable
 from dataclasses import dataclass, field

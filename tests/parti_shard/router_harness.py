@@ -3,8 +3,6 @@
 Links delay and break, a log moves partitions, sessions expire, and workers hang, die and restart.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections.abc import Callable

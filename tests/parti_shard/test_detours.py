@@ -1,7 +1,5 @@
 """The planner of detours, against a model of the network in virtual time."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from itertools import combinations

@@ -3,8 +3,6 @@
 Every member has a link to every other. `pytest -s` prints the figures.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from types import ModuleType

@@ -1,7 +1,5 @@
 """Tests of guards whose mutants no other test of this package detects."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.ids import NO_SESSION, LogIndex

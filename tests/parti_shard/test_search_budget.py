@@ -1,7 +1,5 @@
 """The rates at which searches for detours begin."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.search_budget import SearchBudget

@@ -1,7 +1,5 @@
 """Plain gRPC clients for the tests of the adapters."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Any, Self

@@ -4,8 +4,6 @@ Links are replaced by calls into the other driver on the event loop. Timing is s
 tests wait for conditions with a deadline.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import AsyncIterator, Iterable, Sequence

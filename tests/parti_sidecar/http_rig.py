@@ -4,8 +4,6 @@ Sockets are real. The lease clock advances only when the test moves it, and the 
 leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter

@@ -1,7 +1,5 @@
 """Opens the streams between members with grpcio's client, to send bytes of the test's choice."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 from parti_common.net.grpc_transport import Purpose, open_channel

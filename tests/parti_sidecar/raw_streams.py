@@ -3,8 +3,6 @@
 It is written apart from the code that it tests: the layout of frames stands here a second time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Run a single sidecar as a process."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """`parti-sidecar` as a real process: its errors and exit codes when it cannot start."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """`parti-sidecar` as a real process that serves: addresses, probes, signals, occupied ports."""
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

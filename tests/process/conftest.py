@@ -1,7 +1,5 @@
 """Fixtures shared by all tests of real processes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -7,8 +7,6 @@ its exit code, so its pid cannot be reused before then.
     python -m tests.process.forking SOCKET      the template; exits when its socket closes
 """
 
-from __future__ import annotations
-
 import atexit
 import gc
 import importlib

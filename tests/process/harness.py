@@ -1,7 +1,5 @@
 """The harness of the process tests: it starts a cluster, injects faults and checks the history."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time

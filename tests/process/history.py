@@ -17,8 +17,6 @@ Two rules cover processes that could not record an exit in time:
   Such executions are listed as `thawed` and are exempt from G1, G2 and G4, but not from G3.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Admin calls with long timeouts and retries, for a busy machine or a cluster without a leader."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 The database lives there so that a frozen worker cannot hold one of its locks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Senders that record every outcome, and a steady load that uses them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ A pod keeps its ports and disk across restarts; `localhost:PORT` stands in for i
 headless service. No pod starts with --bootstrap.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

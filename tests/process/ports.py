@@ -1,7 +1,5 @@
 """Reserve ports for processes that must keep them across restarts."""
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Iterator

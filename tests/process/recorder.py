@@ -5,8 +5,6 @@ kill -9 loses none. An execution in a killed process has an entry but no exit. N
 clock (CLOCK_BOOTTIME if available), so those of different processes are comparable.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ duplicates from the state loaded in `on_assigned`, so a write by a former owner 
 duplicate effect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sqlite3

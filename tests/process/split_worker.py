@@ -6,8 +6,6 @@ the folder has a file such as `revoked-MEMBER`, that step blocks and creates a f
 `revoked-MEMBER.reached`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

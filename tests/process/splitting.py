@@ -6,7 +6,6 @@ compares the pauses with those of moves, and one without splits compares the unk
 """
 
 # ruff: noqa: T201 - a program that prints
-from __future__ import annotations
 
 import asyncio
 import statistics

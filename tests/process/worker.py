@@ -14,8 +14,6 @@ A payload is `ID ORDER [NUMBER]`:
 While the folder has a file `MEMBER.cannot-load`, on_assigned raises an OSError with its text.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """`tools/beside.py`: both commands count, and neither outlives it."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

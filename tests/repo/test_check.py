@@ -1,7 +1,5 @@
 """`make check` chooses the tests that belong to the changed files."""
 
-from __future__ import annotations
-
 import pytest
 
 from tools import check

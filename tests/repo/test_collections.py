@@ -1,7 +1,5 @@
 """No test pauses to search the objects that earlier tests have left."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

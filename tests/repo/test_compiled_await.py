@@ -1,7 +1,5 @@
 """Compiled code passes an exception on in the form that no supported Python warns of."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The images as real Docker builds them, and `make kind` on a testbed with containerd 2."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

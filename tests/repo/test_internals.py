@@ -1,7 +1,5 @@
 """Undocumented names that parti relies on, and whose loss would raise no error."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from typing import Protocol

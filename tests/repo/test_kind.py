@@ -1,7 +1,5 @@
 """What `make kind` checks and judges. `test_docker.py` runs it on a Kubernetes."""
 
-from __future__ import annotations
-
 import ast
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The published packages: correct minimum versions, working links, and the protocol files."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

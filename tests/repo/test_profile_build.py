@@ -1,7 +1,5 @@
 """The profile-guided build, on a library that is small enough to compile in seconds."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

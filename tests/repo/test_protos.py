@@ -1,7 +1,5 @@
 """Generated code is current, and Python's enums and constants agree with the protocol."""
 
-from __future__ import annotations
-
 import shutil
 from enum import IntEnum
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a release refuses, its links, and its Go tags. `make rehearsal` runs the whole of it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 One server on loopback stands in for GitHub's identities, its registry, npm and PyPI.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

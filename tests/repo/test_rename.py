@@ -1,7 +1,5 @@
 """`make version` and `make owner` change a name where it is parti's, and nowhere else."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

@@ -1,7 +1,5 @@
 """`.ci/run` omits only tests that a change is unlikely to break, and prints each step's time."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

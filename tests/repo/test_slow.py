@@ -1,7 +1,5 @@
 """`make test` and `make slow` divide the tests between them, and the first stays short."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

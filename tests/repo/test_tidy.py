@@ -1,7 +1,5 @@
 """The tree is kept tidy: the rules of `tidy_rules`, over every file that is checked in."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The workflows pass actionlint, and call only targets that the Makefile has."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -4,8 +4,6 @@ Each rule gets text (and what else it needs) and returns one line for each viola
 reads a file, so that `test_tidy.py` can show every rule a bad sample.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import tomllib

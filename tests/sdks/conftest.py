@@ -1,7 +1,5 @@
 """Clusters of one member that the tests of a file share; each test deploys its application."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

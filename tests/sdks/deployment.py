@@ -1,7 +1,5 @@
 """A local cluster of one member whose application a test can replace."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import socket

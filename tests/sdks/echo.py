@@ -4,8 +4,6 @@ It streams the comma-separated parts of a message back. The parts `describe`, `f
 what they say instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Run the tests that each SDK has in its own language."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

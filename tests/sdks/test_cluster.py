@@ -1,7 +1,5 @@
 """The SDKs and the shops against real clusters."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

@@ -3,8 +3,6 @@
 A row of `cron_forms.json` has the next three times after `after`, or `null` if it is refused.
 """
 
-from __future__ import annotations
-
 import json
 from datetime import datetime
 from pathlib import Path

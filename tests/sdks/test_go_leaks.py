@@ -1,7 +1,5 @@
 """After `Close` and after a shutdown, goleak finds no goroutine of the Go SDK."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

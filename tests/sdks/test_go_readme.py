@@ -1,7 +1,5 @@
 """The steps and examples of sdk/go/README.md work in a project that has another dependency."""
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The Go module for workers is linted, passes its tests, and has current generated code."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -1,7 +1,5 @@
 """The steps and examples of sdk/go-worker/README.md work, and so does examples/hello/go."""
 
-from __future__ import annotations
-
 import re
 import sys
 

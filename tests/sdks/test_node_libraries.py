@@ -1,7 +1,5 @@
 """The TypeScript SDK with real loggers, matchers and frameworks, and in other runtimes."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

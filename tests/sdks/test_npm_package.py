@@ -1,7 +1,5 @@
 """The npm package in fresh projects: each way to load it, and the steps of its README.md."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """The shop of each language passes the shared scenarios in its own sandbox."""
 
-from __future__ import annotations
-
 import json
 import runpy
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An HTTP client and its sidecar together keep connections for the partitions that answer."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Each SDK passes its linters and its own tests."""
 
-from __future__ import annotations
-
 import graphlib
 import json
 import re

@@ -1,7 +1,6 @@
 """`python -m tests.sim --seeds A..B [--jobs N]` and `--replay SEED [--verbose]`."""
 
 # ruff: noqa: T201 - a program that prints
-from __future__ import annotations
 
 import argparse
 import sys

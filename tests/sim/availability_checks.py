@@ -7,8 +7,6 @@ partition's owner is unhealthy, and starts again when a fault hits a leader or a
 `SingleFault` checks G9 after the history, with neither of these allowances.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """A machine's clocks, each with its own rate and starting value."""
 
-from __future__ import annotations
-
 from tests.sim.timeline import MS
 
 MILLION = 1_000_000

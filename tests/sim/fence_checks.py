@@ -1,7 +1,5 @@
 """Check that an assignment's ancestors fence all former owners of its keys, and no current one."""
 
-from __future__ import annotations
-
 from parti_proto import app_pb2
 from parti_shard.state_machine.table import Table
 

@@ -4,8 +4,6 @@ A step is one event of the worker: a frame, a timer, or the end of its stream. E
 begins when the countdown does, so a countdown of 0 freezes the worker just before it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from random import Random

@@ -1,7 +1,5 @@
 """Start announced moves under slow handlers, and inject faults at each of their steps."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

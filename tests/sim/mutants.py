@@ -5,8 +5,6 @@ is none for the rule that a lease counts only once its read index is applied: wh
 nothing before applying an entry of its term, removing that rule alone has no visible effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Inject faults and administrative operations. Each public method is one, named as in the plan."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

@@ -4,8 +4,6 @@ A disruption is a fault or an administrative operation. Each seed draws a subset
 testing): a few at a time reach deeper states than all at once.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

@@ -3,8 +3,6 @@
 The cells come from the sidecar's own tables, so those that were never reached show as well.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Describe a failed simulation, with the command that replays it."""
 
-from __future__ import annotations
-
 from tests.sim.run import Result
 
 

@@ -1,7 +1,5 @@
 """Run one seed: disrupt the cluster, heal it, wait for it to recover, and report the result."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import random

@@ -1,7 +1,5 @@
 """The calls of plans with shared methods: reads and turns, in the payloads of real entity calls."""
 
-from __future__ import annotations
-
 import json
 import zlib
 from random import Random

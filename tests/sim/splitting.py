@@ -1,7 +1,5 @@
 """Request splits until they are done, and inject load and faults at each of their steps."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

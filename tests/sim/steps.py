@@ -1,7 +1,5 @@
 """Steps of tests that direct a simulated cluster."""
 
-from __future__ import annotations
-
 from tests.sim.timeline import MS, S
 
 

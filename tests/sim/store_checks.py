@@ -1,7 +1,5 @@
 """Check that the store's history is linearizable, and that each write is applied at most once."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import Final

@@ -1,7 +1,5 @@
 """When all members stop together, each keeps its lease until it has handed over."""
 
-from __future__ import annotations
-
 from functools import partial
 from random import Random
 

@@ -1,7 +1,5 @@
 """A stalled disk costs no more than a crash (G9), and slow disks cause no needless failover."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 import pytest

@@ -1,7 +1,5 @@
 """Short leases and grace periods, with workers that freeze or die and leaders that pause."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

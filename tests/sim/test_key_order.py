@@ -1,7 +1,5 @@
 """Clusters whose workers have key order, so that keys pass each other's backlogs under faults."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

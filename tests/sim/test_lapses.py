@@ -1,7 +1,5 @@
 """Owners that pause for nearly a lease beside slow calls, among older members and workers."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.plan import LAPSE_SEEDS

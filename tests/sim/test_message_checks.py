@@ -1,7 +1,5 @@
 """The simulator's check of G4 excuses only the messages that were held back, and only in part."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Announced moves under slow handlers, with leader, owner and target failing at each step."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from itertools import product

@@ -1,7 +1,5 @@
 """Graceful stops, slow disks and flapping members do not stop a cluster."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -4,8 +4,6 @@ PARTI_SIM_CLUSTERS is the usual number of seeds. Seeds with long disruptions are
 Each test's name shows its seeds.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

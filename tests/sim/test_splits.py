@@ -1,7 +1,5 @@
 """Clusters that are split twice under load, with origin, owner and worker frozen at each step."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from itertools import product

@@ -1,7 +1,5 @@
 """A member that can dial the others, but cannot be dialled, fails over (G9)."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.leases.own_session import OwnSession

@@ -1,7 +1,5 @@
 """Clusters whose workers pass memory on and prepare: memory is never stale, under any fault."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

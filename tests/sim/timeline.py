@@ -4,8 +4,6 @@ Simultaneous events run in the order in which they were scheduled, so a run depe
 seed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Final

@@ -1,7 +1,5 @@
 """Drives a limit at its value and one beyond."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple

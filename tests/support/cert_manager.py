@@ -5,8 +5,6 @@ a key that is not in PKCS #8. Certificates are not backdated, and have an empty 
 have a `commonName`.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

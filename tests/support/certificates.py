@@ -1,7 +1,5 @@
 """Certificate folders for tests, issued in the same way as the operator's."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

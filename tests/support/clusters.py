@@ -1,7 +1,5 @@
 """Waiting for the state of a local cluster."""
 
-from __future__ import annotations
-
 import time
 
 from parti_cli.dev.cluster import START_TIMEOUT_S, DevCluster

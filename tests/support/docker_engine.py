@@ -8,8 +8,6 @@ The engine has its own socket, data, processes and mounts. It has no bridge and 
 iptables, so builds use the host's network. It reaches only registries on loopback.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

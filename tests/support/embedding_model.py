@@ -1,7 +1,5 @@
 """The libraries and the model of examples/embeddings, for its tests and its benchmark."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Builds `examples/grpc-go` as the manual says: plain `protoc`, without mapped imports."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

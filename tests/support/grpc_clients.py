@@ -1,7 +1,5 @@
 """Builds the clients in `tests/support/programs/grpc_clients` that need npm or Maven."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """gRPC's interoperability service and cases in Python, without generated code."""
 
-from __future__ import annotations
-
 import asyncio
 
 import grpc

@@ -1,7 +1,5 @@
 """A fake sidecar that asks its worker for health checks, and the worker's reports."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, contextmanager
 from unittest import mock

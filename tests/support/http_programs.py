@@ -1,7 +1,5 @@
 """How the programs in other languages that speak HTTP with a sidecar are built."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

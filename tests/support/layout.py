@@ -1,7 +1,5 @@
 """The folders of the repository that hold importable packages."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

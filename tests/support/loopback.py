@@ -3,8 +3,6 @@
 Nothing can be installed inside, so get each `program(...)` before entering.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

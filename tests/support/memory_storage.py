@@ -7,8 +7,6 @@ caller chooses; a torn one leaves only its snapshot file. A killed process loses
 unsynced data stays unsynced. Nothing here uses randomness or a clock, so a seed replays exactly.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path

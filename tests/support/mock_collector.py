@@ -4,8 +4,6 @@ It decodes the spans of OTLP over HTTP (protobuf or JSON) and of Datadog's API v
 other request too and keeps its body, so it can also stand in for Sentry.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import threading

@@ -1,7 +1,5 @@
 """A real nginx with one process, on a free port of loopback."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests that need more than a clone and its virtual environment."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import NoReturn

@@ -1,7 +1,5 @@
 """PostgreSQL servers for tests, on loopback: single, with a standby, or behind pgbouncer."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

@@ -3,8 +3,6 @@
 Unlike `h2`, it sends any header and continues after a GOAWAY. It acknowledges settings and pings.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from contextlib import asynccontextmanager, contextmanager, suppress

@@ -1,7 +1,5 @@
 """A registry for images on a free port of loopback, without TLS or passwords."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A TCP relay on loopback. Subclasses hold back, alter or break its connections."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import closing, suppress

@@ -4,8 +4,6 @@ They run a sample by default, so that a release can be checked in hours. The sch
 `PARTI_FULL_COUNTS=1`, which runs every repetition.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

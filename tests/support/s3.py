@@ -7,8 +7,6 @@ A client without static credentials asks the cloud's metadata address for some. 
 uses an `s3://`, `gs://` or `az://` URL must call `point_clients_at` first.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import email.utils

@@ -3,8 +3,6 @@
 command = typescript_app(ROOT / "examples/shop/typescript")  # needs PORT and PARTI_URL
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

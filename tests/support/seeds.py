@@ -4,8 +4,6 @@
 `PARTI_SEED=500+` runs each test's own number of new seeds from 500 on, as `make explore` does.
 """
 
-from __future__ import annotations
-
 import os
 
 

@@ -6,8 +6,6 @@
 A tracer may dial out, so `environment` refuses unless the process has only loopback.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Waiting for a condition, with a deadline that a slow machine does not reach."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Runs a web application of the manual or of an example, for a browser or an HTTP client."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

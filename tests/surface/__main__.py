@@ -4,8 +4,6 @@ Pages, chart and CRD are read from the checkout TREE, by default this one. Modul
 interpreter, so a released version's interpreter prints that version's surface.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The surface of the command line: commands, arguments, options and JSON output."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import re

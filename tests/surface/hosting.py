@@ -1,7 +1,5 @@
 """The surface that applications in other languages use: the HTTP API and the entity host."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

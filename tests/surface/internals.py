@@ -4,8 +4,6 @@ If one of the table's constants changed, two versions would disagree on what a s
 All are found by name, because modules may move.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """The surface that the manual lists: settings, metrics, annotations and alerts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@
 against.
 """
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Final

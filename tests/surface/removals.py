@@ -5,8 +5,6 @@ The row counts only if "Before you upgrade" in the changelog's newest section sh
 code.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The surface of the schemas: protobuf messages, PartiClusters and the chart's values."""
 
-from __future__ import annotations
-
 import importlib
 import json
 import pkgutil

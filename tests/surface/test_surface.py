@@ -5,8 +5,6 @@ describes. If users gain from the break, give its step in the changelog and add 
 `removed.tsv`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Final

@@ -6,8 +6,6 @@ The default is every part under each tracer. All Python processes that the tests
 too. A part fails unless the collector has received the spans that prove this.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 A tracer needs seconds of CPU to start, so few of these tests start Python processes.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The pytest plugin of a traced run. It refuses to run tests in a process without the tracer."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from typing import Final

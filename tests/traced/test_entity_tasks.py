@@ -1,7 +1,5 @@
 """An entity's tasks end and are logged as without a tracer, wherever that is installed."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A tracer records the application's queries, and none of parti's polls and commits."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The traced run names tests that exist, and notices a tracer that was not active."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.layout import ROOT

@@ -6,8 +6,6 @@ or without one, its cheapest sibling. With several seeds, the table has the medi
 ratios, and the highest growth.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

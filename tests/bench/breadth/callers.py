@@ -1,7 +1,5 @@
 """The ways to entities from this process, and their baselines."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Callable

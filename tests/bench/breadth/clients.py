@@ -1,7 +1,5 @@
 """The ways to messages, the store, items and feeds, other than the programs and the commands."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

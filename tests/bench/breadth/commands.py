@@ -4,8 +4,6 @@ A command runs in a thread of this process, because the start of an interpreter 
 of its input. It writes to a real file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import csv
 import io

@@ -1,7 +1,5 @@
 """The features, each with its rows. The title's braces stand for the sizes of its inputs."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

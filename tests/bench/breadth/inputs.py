@@ -1,7 +1,5 @@
 """Draws inputs of mixed types from a seed."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from typing import Any, Final

@@ -4,8 +4,6 @@ A *way* does jobs through one interface. A *feature* prepares an input, gives th
 way of each of its rows, and checks the results. Only the jobs are timed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import statistics

@@ -4,8 +4,6 @@ A program reads a line with a job and its arguments. It decodes them, runs the j
 result, each after a line, and answers each step with a line. So only the job itself is timed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The clusters and brokers that the rows share. Each cluster has one member."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

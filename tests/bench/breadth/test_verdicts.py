@@ -1,7 +1,5 @@
 """The benchmark's verdicts, with a virtual CPU clock. `test_commands.py` runs its real rows."""
 
-from __future__ import annotations
-
 import time
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The worker for messages, items and feeds. Its argument is a JSON list of the feeds' sources."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

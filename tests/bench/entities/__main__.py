@@ -1,7 +1,5 @@
 """Benchmarks and fault runs of entities: `python -m tests.bench.entities [PART ...]`."""
 
-from __future__ import annotations
-
 import logging
 
 import click

@@ -1,7 +1,5 @@
 """Measures the cost of a tell in a small and a large backlog, and the calls that run meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Final

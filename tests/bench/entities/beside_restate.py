@@ -4,8 +4,6 @@ Restate dials outside when it starts, also with its telemetry off. So `measure` 
 in a network namespace that has only loopback, and Restate is started nowhere else.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

@@ -1,7 +1,5 @@
 """Starts a real cluster with one of the measured applications, and makes concurrent calls."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Awaitable, Callable, Iterator, Sequence

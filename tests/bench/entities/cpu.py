@@ -3,8 +3,6 @@
 Both clusters run at once and take turns, so that other load on the machine affects them equally.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """Checks that calls, tells and log entries count once while members and the database fail."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

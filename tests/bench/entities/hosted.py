@@ -1,7 +1,5 @@
 """Entities in TypeScript and Go: their cost beside Python's, and their exactness under faults."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

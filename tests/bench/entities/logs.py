@@ -1,7 +1,5 @@
 """Measures whether a turn's cost or a worker's memory grows with the length of a log."""
 
-from __future__ import annotations
-
 import collections
 import itertools
 import tempfile

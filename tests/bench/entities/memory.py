@@ -1,7 +1,5 @@
 """Measures a worker's memory with entities asleep and awake, and the latency of a first call."""
 
-from __future__ import annotations
-
 import statistics
 import time
 

@@ -3,8 +3,6 @@
 The stores commit directly, without workers, so that the database does most of the work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Measures how late reminders run when many are stored, and after a complete outage."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Final

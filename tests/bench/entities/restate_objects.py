@@ -1,7 +1,5 @@
 """The virtual objects that Restate runs: the counterparts of `Counter` and `Stock`."""
 
-from __future__ import annotations
-
 import restate
 
 counter, stock = restate.VirtualObject("Counter"), restate.VirtualObject("Stock")

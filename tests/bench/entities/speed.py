@@ -1,7 +1,5 @@
 """Measures calls per second with one durable write each, beside a release or a plain handler."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import itertools

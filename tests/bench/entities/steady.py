@@ -4,8 +4,6 @@ Every call has an id of its own, and the workers have the default `remember_call
 both clusters run at once and take turns, so that other load on the machine affects them equally.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Query tables and exports: a fill under faults, a query, an export's memory, and a turn's cost."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Measures the memory of an entity host that takes over millions of remembered calls."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Final

@@ -3,8 +3,6 @@
 Both sides run at once and take turns, so that other load on the machine affects them equally.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

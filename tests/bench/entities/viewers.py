@@ -1,7 +1,5 @@
 """Measures what many readers of one entity cost its owner, and checks them across faults."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sys

@@ -7,8 +7,6 @@ The parts `states`, `tells` and `idle` use PostgreSQL. `states` counts one of 64
 The counts of a build are kept until its files change.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """A client and a worker in lock step, so that the frames do not depend on the machine's speed."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from contextlib import ExitStack, closing

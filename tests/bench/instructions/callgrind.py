@@ -1,7 +1,5 @@
 """Runs programs under valgrind's callgrind, and adds up their instructions by function."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections import Counter

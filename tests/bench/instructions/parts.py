@@ -9,8 +9,6 @@ lease clock, its periodic work and its switching between threads are therefore s
 For the same reason, the voters' commit notices wait longer for the next put.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

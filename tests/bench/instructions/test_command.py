@@ -1,7 +1,5 @@
 """The meter of instructions runs, and finds work that was added to a version."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

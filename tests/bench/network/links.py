@@ -3,8 +3,6 @@
 A relay needs neither root nor the kernel's netem. Its source is in `go/delay_link`.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """`nats_responder URL SUBJECT`: replies with the payload through nats-py, until its input ends."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

@@ -4,8 +4,6 @@ Each connection that carries messages between two hosts passes a link, and all l
 delay. Connections within a pod or a node stay direct.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager

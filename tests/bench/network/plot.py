@@ -1,7 +1,5 @@
 """Draws the latency of a message over the network's round trip, from a result of `make bench`."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

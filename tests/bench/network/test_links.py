@@ -1,7 +1,5 @@
 """The links of the part `network`, and the check that messages cross them."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The part `network` runs, at a size that only shows that it still works."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from contextlib import ExitStack

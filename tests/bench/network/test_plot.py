@@ -1,7 +1,5 @@
 """The plot of the part `network`."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

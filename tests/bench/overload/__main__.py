@@ -1,7 +1,5 @@
 """Overload and slow handlers with real processes: `python -m tests.bench.overload [KIND ...]`."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 from concurrent.futures import ProcessPoolExecutor, as_completed

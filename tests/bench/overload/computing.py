@@ -4,8 +4,6 @@ Each kind of worker runs alone on one member, with the cure that docs/run/overlo
 Its capacity is measured first, with a few calls at a time. A kind takes about 45 s.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import tempfile

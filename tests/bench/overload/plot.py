@@ -1,7 +1,5 @@
 """Measures answers against offered load, and draws them."""
 
-from __future__ import annotations
-
 import re
 
 from tests.bench.overload.service import Kind

@@ -4,8 +4,6 @@ Each module in `kinds/` has a list `KINDS`. A kind's handler sleeps for a call's
 answers. If `work_s` is `CRASH`, it ends its process, and its caller marks the call as idempotent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import json

@@ -3,8 +3,6 @@
 Each starts its own cluster and reports to its `Trial`, whose `brief` shortens it for the tests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import itertools

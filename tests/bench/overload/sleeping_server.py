@@ -4,8 +4,6 @@ The body of a POST, or the query of a GET, gives the seconds of work. A negative
 process. A request runs to its end even if its client has gone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -6,8 +6,6 @@ if an entity answers with the same count twice. It needs root, because each clus
 network namespace. The clusters mostly wait for timeouts, so several run concurrently.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

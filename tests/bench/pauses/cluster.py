@@ -1,7 +1,5 @@
 """Three pods on the loopback interface of a network namespace, with clients for each."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """One job, as the first process of its own namespaces. It prints a JSON line for each result."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

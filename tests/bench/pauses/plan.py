@@ -1,7 +1,5 @@
 """The recipes and the failures of docs/run/failover.md."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 QUICK_ELECTION = {"PARTI_ELECTION_MS": "200", "PARTI_HEARTBEAT_MS": "50"}

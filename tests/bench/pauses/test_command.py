@@ -1,7 +1,5 @@
 """The benchmark's arithmetic, its agreement with the manual, and a short run of it."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -1,7 +1,5 @@
 """One fault under steady calls, and one period of saturating load."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -4,8 +4,6 @@ It needs root, because each run has network namespaces of its own. It saves each
 once, and skips the runs that the output folder already has: use a new folder to measure again.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -7,8 +7,6 @@ a line `reply VALUE`:
     rate IN_FLIGHT KEYS SECONDS   replies with the answers per second of a closed loop
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sys

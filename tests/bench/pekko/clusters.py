@@ -3,8 +3,6 @@
 Nothing here stops a process at the end: all end with the process namespace of their run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """One run of a fault: steady calls at every member, the fault, the recovery, and its removal."""
 
-from __future__ import annotations
-
 import signal
 import time
 

@@ -4,8 +4,6 @@ It writes a line to its standard output when its start is over, and then waits f
 standard input. So runs that share the machine begin their faults only after all JVMs have started.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -3,8 +3,6 @@
 A curve ends with its run, soon after service is steady again.
 """
 
-from __future__ import annotations
-
 import re
 
 from tests.bench.pekko.plan import CALLS_PER_S, SYSTEMS, Run

@@ -1,7 +1,5 @@
 """What is measured: the systems, their common load, the faults, and the runs that cover them."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Steady calls that write the lines of `records.py`. Ray's environment imports this module too."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """One run of the rates and the memory. All three clusters stay up, and are measured alternately."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from functools import partial

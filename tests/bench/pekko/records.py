@@ -7,8 +7,6 @@ A member writes these lines, with times in nanoseconds of the machine's monotoni
     run KEY AT OWNER      its handler has begun a call; OWNER changes whenever the key moves
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable

@@ -1,7 +1,5 @@
 """The raw result of a run, and its file in the output folder."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any

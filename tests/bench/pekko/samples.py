@@ -1,7 +1,5 @@
 """Made-up records, for the tests of the analysis and of the command."""
 
-from __future__ import annotations
-
 from tests.bench.pekko.records import Call, History
 
 LATENCY_S = 0.125

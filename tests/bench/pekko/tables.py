@@ -1,7 +1,5 @@
 """The results as the tables of docs/reference/performance.md. This module is pure."""
 
-from __future__ import annotations
-
 import math
 from statistics import median
 

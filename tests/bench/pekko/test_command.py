@@ -1,7 +1,5 @@
 """The command plans its runs, continues from saved results and reports them, here without a JVM."""
 
-from __future__ import annotations
-
 import sys
 from xml.etree import ElementTree as ET
 

@@ -1,7 +1,5 @@
 """The figures of a fault follow from the members' records."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

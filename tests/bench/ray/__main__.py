@@ -4,8 +4,6 @@ Ray probes outside addresses. So this command needs root: it starts itself again
 namespace that has only loopback, and in a process namespace whose processes all end with it.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import os

@@ -8,8 +8,6 @@ the caller, which answers each command on its standard input with a line `reply 
     probe INTERVAL_NS KEY...        calls the keys in turn from now on
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

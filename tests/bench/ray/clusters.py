@@ -4,8 +4,6 @@ The caller is on parti's leader or on Ray's head. That node never fails, because
 need further storage to survive.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import secrets

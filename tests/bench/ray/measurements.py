@@ -1,7 +1,5 @@
 """The rates and the memory of clusters that alternate, and the pause after one fault."""
 
-from __future__ import annotations
-
 import signal
 import time
 from contextlib import suppress

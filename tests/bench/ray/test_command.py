@@ -1,7 +1,5 @@
 """The benchmark refuses to start Ray beside a network, and parti's half of it runs."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -7,8 +7,6 @@ run has the same rates, and so covers a part of the week. Linux only.
 The output folder gets the logs, the raw records and a picture of the memory.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

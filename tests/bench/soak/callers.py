@@ -1,7 +1,5 @@
 """The three ways to call an account: the Python client, the call route and the gateway."""
 
-from __future__ import annotations
-
 import json
 from contextlib import aclosing, suppress
 from typing import Any

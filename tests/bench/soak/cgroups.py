@@ -4,8 +4,6 @@ With cgroups v2, a group that holds processes cannot give the memory controller 
 unless it is the root. So only v1 is used, and elsewhere the containers run without a limit.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import AsyncIterator

@@ -3,8 +3,6 @@
 Only the third pod is ever restarted, because a restart would hide a leak in the other two.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A container: one program and its children, under the operator's default memory limit."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What happens to a cluster besides its users' calls. Each step gets the number of its round."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import itertools

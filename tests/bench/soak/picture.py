@@ -1,7 +1,5 @@
 """Draws memory over time, with a panel for each kind of process and a curve for each pod."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The raw records of a soak. Each is saved at once, and the verdict uses nothing else."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Starts the soak's database and clusters, runs all steps, and reads the accounts at the end."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Measures the soak's processes and tables, notices processes that end, and shows progress."""
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

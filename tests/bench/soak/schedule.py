@@ -1,7 +1,5 @@
 """How often each step of the soak runs, and the loop that runs it."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable

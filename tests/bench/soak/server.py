@@ -4,8 +4,6 @@ It has the methods of `accounts.py` at the paths of the call route, and a WebSoc
 All pods append their deposits to the files of one folder.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Describes the records of a soak as text. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tests.bench.soak.records import (

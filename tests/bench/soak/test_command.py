@@ -1,7 +1,5 @@
 """The soak runs, and its containers report the processes that end."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

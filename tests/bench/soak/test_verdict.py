@@ -1,7 +1,5 @@
 """Each of the soak's checks fails a run that is otherwise good."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.bench.soak.records import (

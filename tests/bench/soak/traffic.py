@@ -1,7 +1,5 @@
 """The calls of one cluster's users. Each step gets the number of its round."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import defaultdict

@@ -5,8 +5,6 @@ second third. The first third fills the caches. Peaks are compared only with the
 sample falls on a snapshot or a fault by chance.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator

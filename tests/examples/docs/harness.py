@@ -1,7 +1,5 @@
 """A local cluster of examples/docs under the load of `editors.mjs`, and what its servers logged."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The page of examples/docs in two tabs of a real browser, and the commands of its README.md."""
 
-from __future__ import annotations
-
 import urllib.request
 
 import pytest

@@ -1,7 +1,6 @@
 """examples/docs through changes and faults, and beside a proxy with consistent hashing."""
 
 # ruff: noqa: T201 - `pytest -s` shows the figures
-from __future__ import annotations
 
 import asyncio
 import os

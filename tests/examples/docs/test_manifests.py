@@ -1,7 +1,5 @@
 """The example's PartiCluster, and the manifests of the gateway's page, against the operator."""
 
-from __future__ import annotations
-
 import jsonschema
 import pytest
 import yaml

@@ -1,7 +1,5 @@
 """The batcher of the embeddings example: its batches, its failures and its limit."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import random

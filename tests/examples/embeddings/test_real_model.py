@@ -1,7 +1,5 @@
 """The embeddings example and the guides to models, with all-MiniLM-L6-v2 on real clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -4,8 +4,6 @@
 sends: evenly to all partitions, and without a pause to the hot partition.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -6,8 +6,6 @@ failing, and SIGUSR2 the probe `GET /alive`. `GET /carts/KEY/events` is an endle
 consecutive ids.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import signal

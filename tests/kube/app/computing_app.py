@@ -4,8 +4,6 @@
 caller does not wait for replies, and prints one line for each call's outcome.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import itertools

@@ -4,8 +4,6 @@
 number of calls that its key has had, so a lost or repeated turn is reported too.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import signal

@@ -4,8 +4,6 @@
 no other. Its replies count its requests, unless a turn was lost or repeated.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

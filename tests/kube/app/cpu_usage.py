@@ -1,7 +1,5 @@
 """The containers' real use of CPU, from the kubelets' counters, for `metrics_adapter`."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -5,8 +5,6 @@ load of the partition named in it needs `LARGE_MIB`. The variable GUARD has the 
 manual's guard for loads.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -5,8 +5,6 @@ record: its partition, position and epoch, and 1 if the database accepted it, ot
 database is the SQLite file `records.db` beside FILE.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sqlite3

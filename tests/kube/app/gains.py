@@ -7,8 +7,6 @@ overwritten in place, so they are always sent whole.
 It runs often beside the measured load, so it imports nothing from parti.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import sys

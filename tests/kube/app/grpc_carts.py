@@ -4,8 +4,6 @@
 retries. With `watch ADDRESS` it follows streams of consecutive numbers, and reopens them.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import signal

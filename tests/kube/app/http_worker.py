@@ -3,8 +3,6 @@
 Run `python -m tests.kube.app.http_worker FOLDER`. It writes the same notes as `worker`.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

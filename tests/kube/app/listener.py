@@ -4,8 +4,6 @@
 and "reconnected" when a stream has ended or broken. Like a browser, it gives up at an error status.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

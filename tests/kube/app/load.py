@@ -4,8 +4,6 @@ Run `python -m tests.kube.app.load FOLDER PER_S PARTITIONS`. The folder outlives
 pod terminates, messages in flight are settled or given up, and the file NAME.done is created.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -5,8 +5,6 @@ gauge, it stands in for Prometheus with prometheus-adapter, and scrapes every po
 For the CPU, it stands in for metrics-server. It authenticates no caller.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

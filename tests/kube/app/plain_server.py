@@ -3,8 +3,6 @@
 `python -m tests.kube.app.plain_server PORT`.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

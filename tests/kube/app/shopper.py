@@ -4,8 +4,6 @@
 Service's current endpoints. With paths after the URL, it gets those in turn instead.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import signal

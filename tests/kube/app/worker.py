@@ -5,8 +5,6 @@ process leaves executions without an exit; they lasted at least until its last h
 SIGUSR1, every new handler hangs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -3,8 +3,6 @@
 The owner's commands come from docs/internals/releasing.md, and the others from the workflow.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ The servers and their clients run in a network namespace that has only loopback.
 falls back to its default address fails, and nothing can be published for real.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

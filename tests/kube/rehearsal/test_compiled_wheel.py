@@ -1,7 +1,5 @@
 """A compiled wheel for the newest Python of releases passes the tests that cibuildwheel runs."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 import tempfile

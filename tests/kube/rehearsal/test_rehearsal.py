@@ -3,8 +3,6 @@
 The users begin in an empty folder, and take only parti's dependencies from elsewhere.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """An S3 server that the testbed's pods can reach."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Read a cluster's PodDisruptionBudget."""
 
-from __future__ import annotations
-
 from tests.kube.scenarios.objects import NAME
 
 

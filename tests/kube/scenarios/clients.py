@@ -1,7 +1,5 @@
 """Client pods that print one line for each request's outcome, and a wait for a rollout."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from parti_operator import names

@@ -1,7 +1,5 @@
 """Fixtures of the scenarios: one shared operator, and one PartiCluster under load per file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

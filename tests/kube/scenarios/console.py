@@ -4,8 +4,6 @@ In a `console` block, a line that begins with "$ " is a command, and the followi
 expected output. A command without such lines only has to succeed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

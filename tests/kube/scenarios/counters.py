@@ -1,7 +1,5 @@
 """The entity Counter on Kubernetes: its image, its PostgreSQL, and a cluster with a caller."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

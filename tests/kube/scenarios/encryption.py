@@ -1,7 +1,5 @@
 """Read a PartiCluster's encryption state, and kill the operator during a TLS change."""
 
-from __future__ import annotations
-
 from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import NAME

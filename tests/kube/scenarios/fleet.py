@@ -1,7 +1,5 @@
 """The clusters and images of a test that upgrades the operator."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from pathlib import Path

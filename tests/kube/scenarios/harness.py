@@ -4,8 +4,6 @@ A scenario is a `with` block. It is timed until the cluster is healthy again, an
 meanwhile is checked. The load keeps running between scenarios.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterator, Mapping

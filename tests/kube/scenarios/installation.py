@@ -1,7 +1,5 @@
 """The operator, installed once per session from the chart, with only the chart's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Run the manual's commands on a Kubernetes without parti."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Run `tests/kube/app/metrics_adapter.py`, and register it as one of Kubernetes' metrics APIs."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 from tests.kube.app import metrics_adapter

@@ -4,8 +4,6 @@ The copy only grows. Each check covers everything since the cluster started, so 
 across scenarios. A table row covers the messages sent during its scenario.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable

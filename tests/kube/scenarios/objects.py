@@ -1,7 +1,5 @@
 """The objects that the scenarios apply: a PartiCluster of our application, and its shared notes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 Each case creates its objects in its team's namespace, and then returns what must become of them.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The pod template of an application whose releases are tested."""
 
-from __future__ import annotations
-
 from tests.kube.scenarios.objects import container
 
 PORT = 8080

@@ -1,7 +1,5 @@
 """Install the operator of the last release."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, contextmanager
 
 from tests.kube import parti_images

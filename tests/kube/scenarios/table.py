@@ -1,7 +1,5 @@
 """The table of scenarios: a row each, printed at the end of the session and written as JSON."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field

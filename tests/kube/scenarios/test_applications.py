@@ -1,7 +1,5 @@
 """An HTTP server with items, fed also by a Deployment, through a split and a rolling update."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

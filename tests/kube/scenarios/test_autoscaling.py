@@ -1,7 +1,5 @@
 """Kubernetes' autoscaler follows the manual's recipes, and a roll returns each partition."""
 
-from __future__ import annotations
-
 import json
 import statistics
 import time

@@ -3,8 +3,6 @@
 Its workers write to a fenced database on a volume that outlives the cluster.
 """
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 

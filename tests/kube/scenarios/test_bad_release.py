@@ -1,7 +1,5 @@
 """A bad release, a refused volume size, and a reader of pods, under load through the Service."""
 
-from __future__ import annotations
-
 import json
 import time
 

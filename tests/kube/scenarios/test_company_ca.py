@@ -1,7 +1,5 @@
 """A cluster with the Secrets of the cert-manager example bootstraps and renews under load."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 import pytest

@@ -1,7 +1,5 @@
 """A namespace is restored beside its original the way Velero does it, and later replaces it."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A release succeeds while the members of two nodes cannot reach each other (G9)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import ExitStack, contextmanager
 from itertools import permutations

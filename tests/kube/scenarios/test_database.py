@@ -1,7 +1,5 @@
 """A wrong password, a rotated password and an outage of the entities' database, under load."""
 
-from __future__ import annotations
-
 import json
 import time
 

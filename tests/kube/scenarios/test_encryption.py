@@ -4,8 +4,6 @@ One cluster stays under load while the tests check what unauthenticated clients 
 and rotate the CA. `test_upgrade.py` enables and disables TLS on a released cluster.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """A TypeScript entity on PostgreSQL is called through a rolling update and a pod's deletion."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -3,8 +3,6 @@
 It has the manual's probe and the manual's guard for loads. `kubectl describe` must name each cause.
 """
 
-from __future__ import annotations
-
 import re
 import time
 

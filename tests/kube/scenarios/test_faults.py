@@ -1,7 +1,5 @@
 """Unplanned failures. Requests may fail with a truthful outcome; no partition has two owners."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

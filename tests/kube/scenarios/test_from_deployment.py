@@ -1,7 +1,5 @@
 """The commands of docs/build/from-a-deployment.md convert a running Deployment and operate it."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -3,8 +3,6 @@
 Requests arrive through its Service, through a sender and through a real Traefik.
 """
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """examples/hello/go serves through a scale from 3 to 5 to 3, without a failed request."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """Planned operations on a healthy cluster: no request may fail, no partition has two owners."""
 
-from __future__ import annotations
-
 from tests.kube.scenarios.harness import Harness
 from tests.kube.scenarios.installation import Installation
 from tests.kube.scenarios.objects import NAME

@@ -1,7 +1,5 @@
 """Helm 4 waits for releases and takes a bad one back, and a full quota blocks none, under load."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """The manual's liveness probe restarts a worker whose handlers all hang, and no other."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

@@ -1,7 +1,5 @@
 """With default settings, neither a recreated namespace nor a scale to 0 loses a cluster's state."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

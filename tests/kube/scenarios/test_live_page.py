@@ -3,8 +3,6 @@
 The command is the manual's, except that it takes a free local port.
 """
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -4,8 +4,6 @@ The S3 server and the entities' PostgreSQL run outside Kubernetes, so they outli
 A feed needs another worker, so test_backup.py has its own cluster.
 """
 
-from __future__ import annotations
-
 import json
 import time
 

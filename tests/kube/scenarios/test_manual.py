@@ -1,7 +1,5 @@
 """The first cluster of docs/run/kubernetes.md, pasted into a shell."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

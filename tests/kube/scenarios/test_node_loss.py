@@ -1,7 +1,5 @@
 """No single node stops a cluster, without `watch.nodes` and zone labels (G9)."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Pausing a cluster, running into a quota, and installing a second operator."""
 
-from __future__ import annotations
-
 import json
 import time
 

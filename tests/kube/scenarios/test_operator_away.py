@@ -1,7 +1,5 @@
 """Messages are unaffected when the operator dies or the cluster's objects are damaged."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

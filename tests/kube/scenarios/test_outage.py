@@ -4,8 +4,6 @@ This is a separate file because `make kube` omits it: the nodes' watches and pro
 minute afterwards.
 """
 
-from __future__ import annotations
-
 import time
 
 from tests.kube.scenarios.harness import Harness

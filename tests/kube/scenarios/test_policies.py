@@ -1,7 +1,5 @@
 """A company's platform: a webhook reorders and relabels children, and a policy demands a label."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Releases of five busy pods by Helm: the load stays even, and only a bad one is held."""
 
-from __future__ import annotations
-
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace

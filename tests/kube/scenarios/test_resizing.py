@@ -1,7 +1,5 @@
 """Changes of `replicas` as an autoscaler makes them, under load: no call may fail."""
 
-from __future__ import annotations
-
 import itertools
 import time
 

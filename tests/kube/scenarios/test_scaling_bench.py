@@ -1,7 +1,5 @@
 """The benchmark of scaling runs, at a size that only shows that it works and fails no request."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.bench import scaling

@@ -4,8 +4,6 @@ The real operator runs on a real API server. Each case of `odd_teams` gets a nam
 meanwhile another team keeps creating and scaling clusters.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import time

@@ -1,7 +1,5 @@
 """Two of three voters are deleted while no node takes new pods, as with reclaimed spot nodes."""
 
-from __future__ import annotations
-
 import time
 from contextlib import ExitStack
 

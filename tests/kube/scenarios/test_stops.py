@@ -1,7 +1,5 @@
 """Evictions and failing probes of a server behind the gateway, under load through its Service."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import ExitStack
 

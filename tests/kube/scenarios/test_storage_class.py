@@ -1,7 +1,5 @@
 """Without a default storage class, each remedy in the status leads to a serving cluster."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -14,8 +14,6 @@ Every file is saved and every command is run as written, with these substitution
 The upgrade of parti is to the same version; test_upgrade.py changes the version.
 """
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 One cluster pins the released sidecar image and runs without TLS. The other has the defaults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

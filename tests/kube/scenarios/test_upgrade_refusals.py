@@ -4,8 +4,6 @@ Each cluster has one pod, and its status must name the remedies. The upgrade beg
 slots, so that no ordinary roll replaces a pod.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

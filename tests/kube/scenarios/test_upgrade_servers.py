@@ -3,8 +3,6 @@
 The gateway has clients of its Service, and clients behind a real Traefik.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator import names

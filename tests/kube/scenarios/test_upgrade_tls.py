@@ -1,7 +1,5 @@
 """A released cluster with TLS is upgraded by Helm under load."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.kube.scenarios.clients import DEADLINE_S, PATIENT

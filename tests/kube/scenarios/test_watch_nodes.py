@@ -3,8 +3,6 @@
 The tests build on each other, in their order.
 """
 
-from __future__ import annotations
-
 import re
 import time
 

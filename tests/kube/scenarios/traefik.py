@@ -3,8 +3,6 @@
 It runs inside the hub, which reaches the apiserver and all pods, and nothing else.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

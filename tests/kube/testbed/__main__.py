@@ -1,7 +1,5 @@
 """The testbed's command line: `python -m tests.kube.testbed --help`."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """A minimal apiserver client that uses the administrator's certificate."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

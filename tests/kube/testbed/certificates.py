@@ -4,8 +4,6 @@ Kubernetes reads a user's name from the certificate's CN and the groups from its
 `system:...` names are built into every cluster.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@
 pods, so one write freezes a whole machine. The v2 code has not been tested on a real host.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

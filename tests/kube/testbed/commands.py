@@ -1,7 +1,5 @@
 """Run programs and wait for conditions, with deadlines and informative errors."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

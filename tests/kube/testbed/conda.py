@@ -1,7 +1,5 @@
 """Install packages of conda-forge with micromamba."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ The API server checks owner references, as OpenShift's does. No controller runs,
 gets no pods and nothing is collected.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import ssl

@@ -6,8 +6,6 @@ host's; the process then enters the hub's and dials from there.
     python -m tests.kube.testbed.forwarder PORT PID-OF-THE-HUB
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

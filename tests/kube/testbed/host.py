@@ -1,7 +1,5 @@
 """The testbed's requirements of the host: root, namespaces, packages and kernel settings."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

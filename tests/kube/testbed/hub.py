@@ -1,7 +1,5 @@
 """The control plane: etcd, apiserver, controllers, scheduler, DNS, volumes; and their settings."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Images on the nodes: the pause image made by hand, and archives imported into containerd."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """A kubectl wrapper for tests: one cluster and namespace, deadlines, and informative errors."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

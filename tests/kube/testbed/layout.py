@@ -5,8 +5,6 @@ ones. Everything visible on the host carries `PREFIX`: cgroups, the folder of ru
 image names.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

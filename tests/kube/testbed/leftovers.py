@@ -4,8 +4,6 @@ Only what a cluster's state file names is touched: processes by pid and start ti
 our prefix and the cluster's id.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -6,8 +6,6 @@ real kubelets can run side by side, so node loss can be tested. `ip netns exec` 
 call creates a mount namespace, so kubelet and containerd would not share mounts.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -4,8 +4,6 @@ MAC addresses derive from the IP addresses. Otherwise the bridge's address would
 added, and leave stale caches.
 """
 
-from __future__ import annotations
-
 from tests.kube.testbed import layout
 from tests.kube.testbed.commands import run, succeeds
 from tests.kube.testbed.machines import inside, run_inside

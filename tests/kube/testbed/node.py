@@ -1,7 +1,5 @@
 """A node: containerd, kubelet and kube-proxy, with settings that let several share one host."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

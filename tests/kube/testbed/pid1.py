@@ -7,8 +7,6 @@ check. `daemons.json` reports what runs.
     python -m tests.kube.testbed.pid1 MACHINE-FOLDER CGROUP
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

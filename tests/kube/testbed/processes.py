@@ -1,7 +1,5 @@
 """Identify processes by pid and start time, because a pid alone may be reused."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

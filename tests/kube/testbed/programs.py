@@ -7,8 +7,6 @@ etcd and CoreDNS are built because the packaged ones are years older than this K
 example, its apiserver serves consistent reads from its cache only with etcd 3.4.31 or later.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform

@@ -4,8 +4,6 @@ It is written twice: to the work folder, for the next `up` (possibly after a reb
 `layout.RUNNING`, where later runs find clusters whose owner died (see `leftovers`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

@@ -4,8 +4,6 @@
 processes can manage one cluster.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 import time

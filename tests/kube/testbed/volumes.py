@@ -8,8 +8,6 @@ node.
     python -m tests.kube.testbed.volumes WORK-FOLDER
 """
 
-from __future__ import annotations
-
 import http.client
 import shutil
 import sys

@@ -4,8 +4,6 @@
 answers on 8081, and is unready at first: the app must not start before it.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Build the programs of this folder together with the recipes of the page, as they are printed."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """The recipes of errors.md work as printed, with the real packages and mock collectors."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import itertools

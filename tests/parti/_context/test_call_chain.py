@@ -1,7 +1,5 @@
 """A handler's send that would deadlock fails at once; all other sends are accepted."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable

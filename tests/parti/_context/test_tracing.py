@@ -1,7 +1,5 @@
 """A trace goes from the sender's current span to the handler, with OpenTelemetry and without."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

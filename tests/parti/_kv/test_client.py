@@ -1,7 +1,5 @@
 """`client.kv`, locks and elections against a sidecar with the real store."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """A lock that is lost while held is logged, and cancels its block."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

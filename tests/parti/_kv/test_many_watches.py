@@ -1,7 +1,5 @@
 """Watches and waits for locks work up to their limits, and fail with a clear error beyond them."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

@@ -1,7 +1,5 @@
 """Pending writes and reads of the store, tested without a clock or a stream."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

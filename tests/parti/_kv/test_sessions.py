@@ -1,7 +1,5 @@
 """Sessions of the store that expire or open while operations are in flight."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from itertools import pairwise

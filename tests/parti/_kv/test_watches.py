@@ -1,7 +1,5 @@
 """A watch misses no change, or raises."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import PropertyMock
 

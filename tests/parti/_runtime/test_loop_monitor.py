@@ -1,7 +1,5 @@
 """A blocked event loop is logged with its duration and stack."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import threading

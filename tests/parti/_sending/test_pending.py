@@ -1,7 +1,5 @@
 """Pending messages, tested without a loop, clock or stream."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti import NotExecuted, PartiError, Reason, Reply, UnknownOutcome

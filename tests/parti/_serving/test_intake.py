@@ -1,7 +1,5 @@
 """How a worker reads the arrays of a frame."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

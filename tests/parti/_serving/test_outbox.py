@@ -1,7 +1,5 @@
 """A worker's output is sent in the right order and in frames of bounded size."""
 
-from __future__ import annotations
-
 from parti import Executed, Reason
 from parti import _limits as limits
 from parti._serving.outbox import Outbox

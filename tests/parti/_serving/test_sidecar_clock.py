@@ -1,7 +1,5 @@
 """Leases end on time even if worker and sidecar have different boot clocks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """What the slots of plain generators count as a miss. `tests/overload` has whole workloads."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The worker's option `threads`, and the warning that recommends it."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from types import SimpleNamespace

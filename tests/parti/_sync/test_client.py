@@ -1,7 +1,5 @@
 """The blocking client, from several threads."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Iterator

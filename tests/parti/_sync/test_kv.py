@@ -1,7 +1,5 @@
 """The blocking client's store, locks and elections, against the fake sidecar."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

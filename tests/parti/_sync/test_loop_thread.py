@@ -1,7 +1,5 @@
 """The background loop, and callers that are interrupted or garbage-collected."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

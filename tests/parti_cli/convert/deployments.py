@@ -1,7 +1,5 @@
 """Deployments for the tests of `kubectl parti convert`, and the pod that the operator builds."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

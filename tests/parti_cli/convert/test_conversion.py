@@ -1,7 +1,5 @@
 """What `kubectl parti convert` adds for a gateway, what it warns of, and what it refuses."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

@@ -1,7 +1,5 @@
 """`kubectl parti convert` reads files as people have them, and a cluster without changing it."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

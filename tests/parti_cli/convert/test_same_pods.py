@@ -1,7 +1,5 @@
 """The operator's pod for a converted Deployment differs from the Deployment's only as listed."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 
 import jsonschema

@@ -1,7 +1,5 @@
 """`DevCluster`: processes are started, stopped, found again and never leaked."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

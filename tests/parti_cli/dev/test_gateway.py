@@ -1,7 +1,5 @@
 """The option `--gateway` of `parti dev up`."""
 
-from __future__ import annotations
-
 import pytest
 from click.testing import CliRunner
 

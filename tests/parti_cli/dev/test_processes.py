@@ -1,7 +1,5 @@
 """Processes are identified by pid and start time, and unrelated ones are never signalled."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """The sidecar flags that `parti dev up` derives from its `--set` options."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The state file of a local cluster: round trips, invalid contents and locking."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Path options expand ~, which shells do not do in `--dir=~/x` or in env files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The rule that decides whether a call of an entity is repeated, and what its outcome is."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti import Executed, Reason

@@ -1,7 +1,5 @@
 """A reader that passes its last event id ends up with exactly the chunks of the last run."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Headers are encoded and decoded exactly as protobuf does it."""
 
-from __future__ import annotations
-
 import pytest
 from google.protobuf.message import DecodeError
 from hypothesis import example, given

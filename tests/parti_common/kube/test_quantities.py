@@ -1,7 +1,5 @@
 """Parsing quantities in every Kubernetes notation."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 
 import pytest

@@ -1,7 +1,5 @@
 """Follows the descriptors of all sockets, and plays a peer that fails at a chosen moment."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Parsing of sidecar addresses in the forms that the manual lists."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_common.net.addresses import BadAddressError, host_of, read_address

@@ -1,7 +1,5 @@
 """Connecting to a name whose addresses accept, refuse or stay silent, in every combination."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

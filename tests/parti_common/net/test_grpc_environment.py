@@ -1,7 +1,5 @@
 """gRPC is asked only for the experiments that the installed version has."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 Each place meets each fault in every loop iteration, from its start until its connection works.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import socket

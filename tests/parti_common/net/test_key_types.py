@@ -1,7 +1,5 @@
 """The sidecar and the operator accept exactly the keys that gRPC's client accepts."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from contextlib import suppress

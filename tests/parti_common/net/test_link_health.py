@@ -1,7 +1,5 @@
 """When a link counts as failing, and when it no longer does."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_common.net.link_health import LinkHealth

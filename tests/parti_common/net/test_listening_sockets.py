@@ -1,7 +1,5 @@
 """Stopping a server at every moment of an incoming connection."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Coroutine

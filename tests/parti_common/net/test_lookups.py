@@ -1,7 +1,5 @@
 """Lookups take few threads and wait for no other name, and gRPC gets only their results."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Timeouts and the limit on handshakes, in virtual time, with and without a lagging loop."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 

@@ -1,7 +1,5 @@
 """A closed channel releases its connection, however its call ended."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 

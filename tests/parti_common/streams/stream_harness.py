@@ -1,7 +1,5 @@
 """Test helpers that run both ends of a frame stream on real sockets."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Connections with a backlog take turns after a long loop iteration, and only then."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import Counter

@@ -1,7 +1,5 @@
 """The client side of a stream, against peers that refuse, misbehave, stay silent or are absent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Frame streams on real sockets: batching, backpressure, liveness and shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

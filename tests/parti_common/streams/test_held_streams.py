@@ -1,7 +1,5 @@
 """Streams whose reading is paused, and shutdowns with unread bytes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A frame stream tells a slow reader from one that has stopped."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Dialling in both address families, and the socket options of streams."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An application's error keeps no part of a password, even if it was cut, and stays readable."""
 
-from __future__ import annotations
-
 import random
 import re
 import time

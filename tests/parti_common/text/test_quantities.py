@@ -1,7 +1,5 @@
 """Parsing of numbers with units."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from decimal import Decimal
 

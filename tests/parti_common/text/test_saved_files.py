@@ -1,7 +1,5 @@
 """Files as people and Windows save them give the same result, or an error that names the cause."""
 
-from __future__ import annotations
-
 import codecs
 import json
 

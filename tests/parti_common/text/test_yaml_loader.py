@@ -1,7 +1,5 @@
 """Each reader of large YAML uses libyaml, limits the nesting, and shows where an error is."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

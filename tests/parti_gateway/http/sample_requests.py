@@ -1,7 +1,5 @@
 """Requests and routes for the tests of the gateway's HTTP."""
 
-from __future__ import annotations
-
 from parti_common.formats.gateway_routes import routes_from_flags
 from parti_gateway.http.requests import Request, RequestReader
 from parti_gateway.http.routing import Routes

@@ -1,7 +1,5 @@
 """The gateway accepts a request at each limit of its head, and refuses one more by name."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_common.formats import gateway_routes

@@ -1,7 +1,5 @@
 """The reader of requests, against h11 as an independent parser."""
 
-from __future__ import annotations
-
 import random
 
 import h11

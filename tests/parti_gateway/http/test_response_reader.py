@@ -1,7 +1,5 @@
 """The reader of responses, however the bytes are cut, and when a connection may be used again."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_gateway.http.fields import MalformedError

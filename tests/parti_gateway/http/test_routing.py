@@ -1,7 +1,5 @@
 """Routes and keys: spellings that a server reads as one key get one key, or are refused."""
 
-from __future__ import annotations
-
 import itertools
 import posixpath
 import random

@@ -1,7 +1,5 @@
 """Close 1012 lands between two frames, however the bytes are cut."""
 
-from __future__ import annotations
-
 import random
 from itertools import accumulate, pairwise
 

@@ -3,8 +3,6 @@
 Run `python -m tests.parti_operator.children.golden` to rewrite them, then review the diff.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import yaml

@@ -1,7 +1,5 @@
 """The operator's objects, and edits of each of their fields."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from copy import copy
 from typing import Any

@@ -1,7 +1,5 @@
 """Applications' containers for the tests of the pod template."""
 
-from __future__ import annotations
-
 from typing import Any
 
 HTTP = {"port": 8080}

@@ -1,7 +1,5 @@
 """A cluster with hosted entities."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_operator.spec import ClusterSpec

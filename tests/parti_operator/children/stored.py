@@ -4,8 +4,6 @@ Only what affects comparisons is modelled: empty fields are dropped, quantities 
 defaults are filled in, and the status and system metadata are added.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import deepcopy
 from typing import Any

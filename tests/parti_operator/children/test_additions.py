@@ -1,7 +1,5 @@
 """A pod's stop hooks, readiness path, mounts and anti-affinity."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

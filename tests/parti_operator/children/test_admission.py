@@ -1,7 +1,5 @@
 """Changes by admission webhooks are tolerated, and edits by other managers are repaired."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from copy import deepcopy

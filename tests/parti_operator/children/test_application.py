@@ -1,7 +1,5 @@
 """How `spec.http`, `spec.tracing` and `spec.service` affect the pods and the Service."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

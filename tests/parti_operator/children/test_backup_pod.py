@@ -1,7 +1,5 @@
 """The backup job's pod can be given what a restricted Kubernetes cluster demands."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator import names

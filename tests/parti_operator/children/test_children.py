@@ -1,7 +1,5 @@
 """All children are valid Kubernetes objects, owned, labelled, and equal to the golden files."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A stored object matches the desired one, and any edit of a desired field is detected."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The rendered settings are loaded with the sidecar's own config parser, as in a pod."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

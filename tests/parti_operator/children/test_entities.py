@@ -1,7 +1,5 @@
 """How `spec.entities` adds the entity host to the pods."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """How `spec.gateway` affects pods, senders, the Service and the NetworkPolicy."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

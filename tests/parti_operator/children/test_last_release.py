@@ -1,7 +1,5 @@
 """A cluster without TLS starts with this operator and the last sidecar, and the other way round."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """The required content of the StatefulSet, Services, budget, NetworkPolicy and PodMonitor."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Fields that other managers add to a child are found through managedFields and removed."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The user's pod template is preserved, and the sidecar and its requirements are added."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The hash by which an operator tells a change of the spec from its own upgrade."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.children import pod_spec_hash

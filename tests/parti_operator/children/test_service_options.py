@@ -1,7 +1,5 @@
 """The options of `spec.service`, the pause of its containers, and fractional resources."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

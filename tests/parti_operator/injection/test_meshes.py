@@ -1,7 +1,5 @@
 """Members and senders start in a pod that an imitation of a mesh's injector has changed."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """How the webhook patches or rejects a pod that requests a sender, as in senders.md."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator import names

@@ -1,7 +1,5 @@
 """The webhook is called as the API server would: over TLS, trusting the configured CA."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import http.client

@@ -1,7 +1,5 @@
 """The watch cache: version ordering, races between listings and watches, and notifications."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_operator import names

@@ -3,8 +3,6 @@
 `tests/kube/test_operator_api.py` tests the same requests against a real API server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter

@@ -1,7 +1,5 @@
 """Requests and watches use the same server, credentials and proxy as `kubectl`."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Objects within the limits decode as with `json`; a field beyond one is left out and named."""
 
-from __future__ import annotations
-
 import json
 import sys
 

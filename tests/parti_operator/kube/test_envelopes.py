@@ -1,7 +1,5 @@
 """kopf's watches fill the cache through envelopes, whatever the size and depth of the objects."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

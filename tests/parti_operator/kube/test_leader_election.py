@@ -1,7 +1,5 @@
 """Leader election with competing candidates, clock jumps and drift, and API outages."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import suppress

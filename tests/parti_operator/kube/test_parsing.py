@@ -1,7 +1,5 @@
 """Converting Kubernetes objects to planner values, including objects with missing fields."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Resyncs correct the cache and detect dead watches."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """An apply names the service account in both fields, so that the API server keeps no copy."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.children import backup_job, client_service, stateful_set

@@ -1,7 +1,5 @@
 """kopf is configured only to watch. `tests/kube` tests the watches against a real API server."""
 
-from __future__ import annotations
-
 import asyncio
 
 import kopf

@@ -1,7 +1,5 @@
 """The operator runs the cert-manager example, and reports the faults of a user's Secret."""
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """A Secret's files are checked once, off the event loop if they are large."""
 
-from __future__ import annotations
-
 import base64
 import threading
 from datetime import UTC, datetime, timedelta

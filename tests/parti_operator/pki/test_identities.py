@@ -1,7 +1,5 @@
 """The TLS identity for each address, and the TLS state that sidecars report."""
 
-from __future__ import annotations
-
 from parti_operator.admin_messages import sidecar_seen
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.observed import SidecarTls

@@ -1,7 +1,5 @@
 """Each fault of a user's TLS Secret has its own message, and usable chains have none."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

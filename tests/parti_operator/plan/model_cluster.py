@@ -4,8 +4,6 @@ The leader's real voter controller (`parti_shard.leader.voter_rules`) assigns th
 leases and moves are simplified. As in a real cluster, a drain without a target frees partitions.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from parti_operator.actions import DescribeMember, SetIntent, SetPolicy, TransferLeader

@@ -4,8 +4,6 @@ Each action runs with its preconditions, as on a real API server or sidecar. An 
 an invariant raises `ForbiddenError`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_operator import names

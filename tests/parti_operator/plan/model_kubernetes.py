@@ -4,8 +4,6 @@ It simulates the controllers and kubelets, and keeps the history of its objects 
 plan from a stale cache.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

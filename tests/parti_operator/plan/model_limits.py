@@ -3,8 +3,6 @@
 Pods that wait compete for free room in a random order, so one may take the place of a replaced pod.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

@@ -4,8 +4,6 @@ Time can advance between any two steps, observations can be stale, sidecars can 
 the operator can crash before or after each action.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from parti_operator import names

@@ -4,8 +4,6 @@ As the real scheduler does, it ignores all spread constraints if the nodes lack 
 Where nothing spreads the pods, they all go to the node that it likes best.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from random import Random
 

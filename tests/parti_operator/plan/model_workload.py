@@ -1,7 +1,5 @@
 """A model of Kubernetes whose pods have changing traffic, and health checks that may be slow."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from tests.parti_operator.plan.model_limits import Limited

@@ -1,7 +1,5 @@
 """What must hold for the voters' nodes once a model's cluster is left alone (G9)."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from parti_operator import names

@@ -4,8 +4,6 @@ From its first pass on, a bad release must have one pod at most. A good one must
 count as failed. Each case that is left out names its row of "Special cases" in `rollouts.md`.
 """
 
-from __future__ import annotations
-
 from parti_operator.observed import NodeState
 from tests.parti_operator.kstatus import verdict
 from tests.parti_operator.plan.model_kubernetes import GRACE_TICKS

@@ -1,7 +1,5 @@
 """What must hold after each pass of a release, judged by the model's pods and objects."""
 
-from __future__ import annotations
-
 from parti_operator import names
 from parti_operator.actions import DeleteClaim, DeletePod, EvictPod
 from parti_operator.observed import ChildKey, Intent

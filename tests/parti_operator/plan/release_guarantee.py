@@ -1,7 +1,5 @@
 """What must hold over the ticks and passes of random releases, judged by the model's pods."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from parti_operator import names

@@ -1,7 +1,5 @@
 """Observations of a cluster during a roll."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_operator.observed import Intent, MemberSeen, PodSeen

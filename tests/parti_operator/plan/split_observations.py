@@ -1,7 +1,5 @@
 """Observations of a cluster that is asked to split."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

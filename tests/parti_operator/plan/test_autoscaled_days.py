@@ -1,7 +1,5 @@
 """Generated days on which releases, canaries, slow or full nodes and changes of `replicas` meet."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

@@ -14,8 +14,6 @@ A second test has one release for each seed, and the stricter checks of `ordinar
 `PARTI_SEED=0-9999` runs a range of seeds, and `PARTI_SEED=7` replays one.
 """
 
-from __future__ import annotations
-
 import pickle
 from collections import Counter
 from contextlib import suppress

@@ -3,8 +3,6 @@
 In this model, each pod takes ten seconds to restart.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from typing import Any

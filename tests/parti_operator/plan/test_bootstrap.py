@@ -1,7 +1,5 @@
 """The bootstrap's three steps, and the conflicts that stop it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

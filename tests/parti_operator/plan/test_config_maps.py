@@ -1,7 +1,5 @@
 """Changed settings get a new ConfigMap, and the old one stays while pods use it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

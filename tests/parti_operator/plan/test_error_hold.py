@@ -1,7 +1,5 @@
 """`rollingUpdate.holdOnErrors`, and what any row of the table of waits does."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Every Event reason is emitted in some situation, and a lasting problem only once."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

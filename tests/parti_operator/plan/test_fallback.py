@@ -1,7 +1,5 @@
 """The revision of created pods, while the roll replaces a pod and others come or go."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.observed import PodProblem, StatefulSetSeen

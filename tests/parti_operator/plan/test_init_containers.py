@@ -1,7 +1,5 @@
 """The status names the init container that a pod waits for, and a long migration is no failure."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Desired intents against current ones: what is recorded, set, restored and left alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.actions import SetIntent

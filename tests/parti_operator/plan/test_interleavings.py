@@ -9,8 +9,6 @@ A failure prints the moves and the operator's actions. `PARTI_SEED=0-1999` runs 
 seeds with large clusters, and `PARTI_SEED=7` replays one.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 from collections import Counter

@@ -1,7 +1,5 @@
 """When `spec.items` is declared to the cluster."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

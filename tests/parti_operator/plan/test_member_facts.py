@@ -1,7 +1,5 @@
 """Updates of the replicated policy and of members' zones and weights."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The status and the Events name pods without a worker, and the partitions that kill workers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -5,8 +5,6 @@ evictions, drains and replaced nodes. `PARTI_SEED=0-1999` runs a range, and
 `PARTI_SEED=7` one.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

@@ -1,7 +1,5 @@
 """Children are written when missing or different, with preconditions where that is risky."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The combined plan: one disruption, no destructive action from the cache, the requeue delay."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

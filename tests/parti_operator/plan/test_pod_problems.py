@@ -1,7 +1,5 @@
 """Failing pods: which reason the conditions show, and which remedy they suggest."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """When the quorum counts as lost, which survivor a force request picks, and when it is dropped."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

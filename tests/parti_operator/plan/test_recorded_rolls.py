@@ -7,8 +7,6 @@ means unready, `d` drained, `c` cordoned and `r` removed. `creates` is the image
 `PARTI_RECORD_ROLLS=1` rewrites the files in `rolls/`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An action that the API server rejects permanently is shown in the status."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Members that do not recover: when their disks are discarded, and when not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

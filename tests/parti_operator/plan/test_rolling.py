@@ -1,7 +1,5 @@
 """The rolling update: the order of pods, what it waits for, and its intents and evictions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

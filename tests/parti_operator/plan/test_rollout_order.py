@@ -1,7 +1,5 @@
 """The order in which clusters get rollout slots, and what waiting clusters report."""
 
-from __future__ import annotations
-
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.plan.model.rollout_order import (
     NOT_IN_ROLLOUT,

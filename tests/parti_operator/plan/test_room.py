@@ -1,7 +1,5 @@
 """Releases in a cluster that has asked for one pod more than the nodes or a quota allow."""
 
-from __future__ import annotations
-
 from itertools import groupby
 
 import pytest

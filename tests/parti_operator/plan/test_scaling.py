@@ -1,7 +1,5 @@
 """Scaling: the intents, the StatefulSet's replica count, and the Events."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

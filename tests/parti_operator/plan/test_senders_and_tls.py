@@ -1,7 +1,5 @@
 """A cluster makes no change of TLS mode that would lock out its senders."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The phase and conditions in each situation match the table in docs/reference/particluster.md."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

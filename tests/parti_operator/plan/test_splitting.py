@@ -1,7 +1,5 @@
 """When a change of `spec.partitions` starts a split, and how the status reports it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

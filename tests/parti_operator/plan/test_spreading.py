@@ -1,7 +1,5 @@
 """When the operator evicts a voter from a node that has a majority, and when it only reports it."""
 
-from __future__ import annotations
-
 import pickle
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """The status and its conditions are accurate, and stable while the cluster is unchanged."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A stopped roll: what stops it, what it reports, what continues it, and `minReadySeconds`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

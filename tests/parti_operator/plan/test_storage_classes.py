@@ -1,7 +1,5 @@
 """The status names a missing or differing storage class, and a remedy that deletes no data."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.observed import ClaimSeen, PodProblem

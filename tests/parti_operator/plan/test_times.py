@@ -1,7 +1,5 @@
 """Timestamps in the status, and the tracking of progress."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Releases in the model, with pods that give up their partitions by the sidecar's real rules."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

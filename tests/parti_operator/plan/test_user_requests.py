@@ -1,7 +1,5 @@
 """User requests, and situations left for users to decide, on the model harness."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Voters move apart when they share a node, by the real leader's rules, or the status warns."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The planner on the model harness: bootstrap, scaling and rolling, mostly without faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.observed import NodeState

@@ -1,7 +1,5 @@
 """A worker without its database, or one that refuses partitions, stops a roll and is reported."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.actions import DeletePod, EvictPod

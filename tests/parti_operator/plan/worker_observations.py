@@ -1,7 +1,5 @@
 """Observations of sidecars whose workers have problems."""
 
-from __future__ import annotations
-
 from tests.parti_operator.plan.observations import sidecar
 
 NO_DATABASE = {"database_problem": "password authentication failed"}

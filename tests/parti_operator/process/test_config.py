@@ -1,7 +1,5 @@
 """Flags override variables, which override defaults; an invalid setting gives one error line."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_common.logs import LogFormat, LogLevel

@@ -1,7 +1,5 @@
 """The liveness and readiness checks, and the /healthz, /readyz and /metrics endpoints."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import aiohttp

@@ -1,7 +1,5 @@
 """The operator's components are wired together correctly. `tests/kube` runs the real process."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, cast
 from unittest import mock

@@ -1,7 +1,5 @@
 """The memory and the exit codes of the operator's process, with its real client and watches."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The calls that each action makes to Kubernetes and sidecars, and how failures are reported."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import replace

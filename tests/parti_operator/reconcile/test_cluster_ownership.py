@@ -1,7 +1,5 @@
 """Of two operator installations in one namespace, one manages a cluster and one stands by."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Events are deduplicated and rate-limited, and a rejected one fails nothing."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.kube.api import EVENT, Object

@@ -1,7 +1,5 @@
 """A failpoint crashes the process exactly at the configured action."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator.reconcile.failpoints import FailpointError, Failpoints

@@ -1,7 +1,5 @@
 """Lost nodes are verified live: the cache may lack a node, and a disk may outlive its node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Cached and live observations give the same values, apart from the `live` flag."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

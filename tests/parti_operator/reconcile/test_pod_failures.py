@@ -1,7 +1,5 @@
 """Pods that cannot be created because of a quota, a webhook or a missing service account."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

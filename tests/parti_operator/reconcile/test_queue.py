@@ -1,7 +1,5 @@
 """The work queue's contract, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable

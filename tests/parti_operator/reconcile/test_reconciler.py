@@ -1,7 +1,5 @@
 """One pass: its two observations, the status that it always writes, and its failures."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The warning about a short lease with a slow election."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

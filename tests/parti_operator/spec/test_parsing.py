@@ -1,7 +1,5 @@
 """Parsing a PartiCluster, with the CRD's defaults, into a `ClusterSpec`."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Parsing durations, and the errors for fields that do not match the schema."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """Each cross-field validation rule, and each warning."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Setting some of the sidecar's resources keeps the defaults of the others."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What a pod template must not contain."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """`timeouts.patience` and `placement.loadBy`, and the timeouts that the operator derives."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

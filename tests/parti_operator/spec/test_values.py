@@ -1,7 +1,5 @@
 """Values derived from a spec: the voter count, the policy and the weights."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import msgspec.structs

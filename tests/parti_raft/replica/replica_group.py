@@ -1,7 +1,5 @@
 """A group of replicas with disks and a network in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The election timeout grows only while elections fail or writes are slow."""
 
-from __future__ import annotations
-
 from parti_raft.replica.election_backoff import ElectionBackoff
 
 

@@ -1,7 +1,5 @@
 """A follower abandons a dead leader at once, and a silent one after the election timeout."""
 
-from __future__ import annotations
-
 from tests.parti_raft.replica.replica_group import A, B, C, D, Group, add_learner
 
 

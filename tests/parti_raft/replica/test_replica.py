@@ -1,7 +1,5 @@
 """A replica: batching, outcomes of commands, reads, snapshots and restarts, over a real core."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_raft.replica.entry_batch import MalformedEntryError, pack_commands, unpack_commands

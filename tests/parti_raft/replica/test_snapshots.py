@@ -1,7 +1,5 @@
 """Snapshots are taken in slices, while the log grows, members wait and newer snapshots arrive."""
 
-from __future__ import annotations
-
 from parti_raft.replica.values import ReplicaLimits
 from parti_raft.types import MemberId, MessageType, Snapshot
 from tests.parti_raft.replica.replica_group import (

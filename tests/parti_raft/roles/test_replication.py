@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from parti_raft.errors import InvalidMessageError, LogDamagedError, SnapshotUnavailableError

@@ -1,7 +1,5 @@
 """Read and write through a member's access to the store."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 from parti_kv.txn import Answers

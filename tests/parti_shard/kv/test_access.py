@@ -1,7 +1,5 @@
 """The store through whole members: any member accepts requests, also across leader failures."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 import pytest

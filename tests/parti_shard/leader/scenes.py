@@ -1,7 +1,5 @@
 """A coordinator with its table, in the situations that tests start from."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """How the leader announces moves, withdraws them, and ends their patience."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The coordinator, rule by rule, against a table that applies what it proposes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """How the leader treats members whose workers fail to start some partitions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The leader's duties: which frames it accepts, what it answers, and what it forgets."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_raft.codec import decode_message, encode_message

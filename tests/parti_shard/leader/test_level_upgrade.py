@@ -1,7 +1,5 @@
 """The level rises when all members are present and have supported it for long enough."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.ids import NO_SESSION, LogIndex, MemberId

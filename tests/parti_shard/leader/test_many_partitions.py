@@ -1,7 +1,5 @@
 """Many partitions are granted in portions, so that applying them never delays a lease renewal."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

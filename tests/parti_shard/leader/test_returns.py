@@ -1,7 +1,5 @@
 """A member that returns gets its former partitions, unless it keeps losing its lease."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from types import SimpleNamespace

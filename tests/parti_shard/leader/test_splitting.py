@@ -1,7 +1,5 @@
 """The leader moves each parent to its own owner, within the limit on moves."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

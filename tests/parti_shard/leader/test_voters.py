@@ -1,7 +1,5 @@
 """The voter controller's decisions, carried out by real members."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A lease holder, and the ids that its tests use."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_shard.leases.lease import (

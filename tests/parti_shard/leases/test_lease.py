@@ -1,7 +1,5 @@
 """Both sides of a lease, guard by guard."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

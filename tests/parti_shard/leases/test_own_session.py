@@ -1,7 +1,5 @@
 """A member's own session: which frames it sends to the leader, when, and how it retries."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

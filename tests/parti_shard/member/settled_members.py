@@ -1,7 +1,5 @@
 """A group of members whose partitions have owners."""
 
-from __future__ import annotations
-
 from parti_shard.ids import MemberId
 from tests.parti_shard.member_harness import (
     A,

@@ -1,7 +1,5 @@
 """Announced moves between whole members, in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.ids import MemberId, PartitionId

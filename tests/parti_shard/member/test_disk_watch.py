@@ -1,7 +1,5 @@
 """The timing of this member's writes and of the cluster's commits."""
 
-from __future__ import annotations
-
 from parti_shard.member.disk_watch import CommitTimer, DiskWatch
 
 

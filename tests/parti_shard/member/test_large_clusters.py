@@ -1,7 +1,5 @@
 """What keeps a leader's work small: fewer heartbeats, shared read rounds and delayed notices."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_raft.types import MessageType

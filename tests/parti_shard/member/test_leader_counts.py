@@ -1,7 +1,5 @@
 """The counters behind the alert about an unstable leader."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.parti_shard.member_harness import A, B, C, Harness

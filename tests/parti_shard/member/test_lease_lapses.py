@@ -1,7 +1,5 @@
 """After a lapse of a lease, a lane waits only for messages that may come back (G4, G6)."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.errors import Failure, Reason

@@ -1,7 +1,5 @@
 """Whole members together: sessions, leases and ownership through crashes, cuts and restarts."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_raft.codec import decode_message, encode_message

@@ -1,7 +1,5 @@
 """Members that leave: by shutdown, by removal, or removed without learning of it."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

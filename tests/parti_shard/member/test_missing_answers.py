@@ -1,7 +1,5 @@
 """The router names the answers that a worker owes, without flooding the log."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.messages.batches import WorkerInput

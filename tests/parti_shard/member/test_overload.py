@@ -1,7 +1,5 @@
 """Single rules of the router under overload. `tests/overload` judges their effect together."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

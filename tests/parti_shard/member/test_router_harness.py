@@ -1,7 +1,5 @@
 """Three routers under random faults. Replay one seed: `PARTI_SEED=N pytest <this file>`."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.ids import PartitionId

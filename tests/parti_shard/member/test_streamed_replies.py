@@ -1,7 +1,5 @@
 """Streamed replies through the router: windows, cancellation, limits and honest outcomes."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -3,8 +3,6 @@
 Replay one seed with `PARTI_SEED=7`.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

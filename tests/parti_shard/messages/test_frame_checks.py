@@ -1,7 +1,5 @@
 """The router reads a frame's arrays by position, so only its checks keep unequal lengths out."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.errors import MalformedFrameError

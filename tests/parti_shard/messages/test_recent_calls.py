@@ -1,7 +1,5 @@
 """The window of an application's answers, and which failures of messages count in it."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

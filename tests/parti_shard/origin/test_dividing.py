@@ -1,7 +1,5 @@
 """Messages keep their order while the partition of their key changes under them."""
 
-from __future__ import annotations
-
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.ids import BY_KEY, MemberId, PartitionId
 from parti_shard.limits import RouterLimits

@@ -1,7 +1,5 @@
 """Nested calls pass a window that their callers have filled, and no other."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

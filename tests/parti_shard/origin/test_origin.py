@@ -2,8 +2,6 @@
 is played by hand through its results.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason

@@ -1,7 +1,5 @@
 """Rules of the origin when the owner refuses, its link breaks or its session ends."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.errors import Executed, Failure, Reason

@@ -1,7 +1,5 @@
 """Flow control: answers for clients that do not read are bounded, at the origin and the owner."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

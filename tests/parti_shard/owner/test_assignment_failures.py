@@ -1,7 +1,5 @@
 """Partitions that the worker fails to start: when they are reported, and for how long."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.errors import Reason

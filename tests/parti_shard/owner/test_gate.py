@@ -1,7 +1,5 @@
 """Every condition of admission on its own: each closes the gate by itself."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.errors import Reason

@@ -1,7 +1,5 @@
 """The rules by which an unhealthy member gives up its partitions, and what its owner then does."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """The stages of an epoch at its owner: what may follow what."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.ids import Epoch, PartitionId

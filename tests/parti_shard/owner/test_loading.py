@@ -1,7 +1,5 @@
 """Which partitions count as loading at a worker that may be lost now."""
 
-from __future__ import annotations
-
 from parti_shard.ids import WorkerId
 from parti_shard.messages.batches import WorkerInput
 from parti_shard.owner.loading import Loading

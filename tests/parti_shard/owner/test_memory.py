@@ -1,7 +1,5 @@
 """Memory passes from owner to owner only if it is current; anything doubtful starts cold."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.errors import MalformedFrameError, PartiError, Reason

@@ -1,7 +1,5 @@
 """When the handlers of a worker count as hanging, which a liveness probe may ask."""
 
-from __future__ import annotations
-
 from itertools import count, product
 
 import pytest

@@ -1,7 +1,5 @@
 """Rules of the owner's gate: admission, order, pings. Origins and workers are played by hand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """How the owner handles its worker's results and failures."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.errors import Executed, Failure, MalformedFrameError, Reason

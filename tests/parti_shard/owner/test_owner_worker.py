@@ -1,7 +1,5 @@
 """Rules of the owner towards its worker: credits, handover, worker life."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.errors import MalformedFrameError, Reason

@@ -1,7 +1,5 @@
 """How an owner chooses the moment of an announced move."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.ids import NO_MEMBER, PartitionId

@@ -1,7 +1,5 @@
 """The load that an owner reports to the leader and exports as a rate."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """A release that the worker has not confirmed counts only when that worker's lease has ended."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.ids import WorkerId

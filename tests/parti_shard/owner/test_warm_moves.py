@@ -1,7 +1,5 @@
 """An announced move waits for its target to prepare, and is paced by the size of its memory."""
 
-from __future__ import annotations
-
 from parti_shard.ids import NO_MEMBER, LogIndex, MemberId, PartitionId, WorkerId
 from parti_shard.messages.batches import MemoryPiece, WorkerInput
 from parti_shard.owner.preparations import CALLS_MAX

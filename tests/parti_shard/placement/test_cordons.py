@@ -1,7 +1,5 @@
 """Cordoned members keep what they have, and receive only what no other member can own."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

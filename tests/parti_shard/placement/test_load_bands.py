@@ -1,7 +1,5 @@
 """Placement by load fills a new member, isolates a hot partition and ignores a short spike."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.leader.load_meter import LOAD_WINDOW_MS, LoadMeter

@@ -1,7 +1,5 @@
 """Placement: fewest moves against brute force, quotas, pins, load, rings."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterable, Sequence

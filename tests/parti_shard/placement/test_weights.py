@@ -1,7 +1,5 @@
 """Weights of items: summed from the store, balanced by placement, acted on by the leader."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Any

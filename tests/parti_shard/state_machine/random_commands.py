@@ -1,7 +1,5 @@
 """Random table commands, most of which are valid for the current table."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One of each thing that version 0.1 writes, to compare bytes with those it wrote."""
 
-from __future__ import annotations
-
 from parti_kv.commands import CloseSession as CloseKvSession
 from parti_kv.commands import Command as KvCommand
 from parti_kv.commands import Configure, Op, Writes

@@ -1,7 +1,5 @@
 """Build partition tables, and apply commands to them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from parti_shard.state_machine.commands import (

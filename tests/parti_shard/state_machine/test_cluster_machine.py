@@ -1,7 +1,5 @@
 """One log drives the table and the store."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_kv.codec import encode_command

@@ -1,7 +1,5 @@
 """Bytes of commands and frames: what is written is read, everything else is refused."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

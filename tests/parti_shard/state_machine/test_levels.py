@@ -1,7 +1,5 @@
 """The cluster's level: at 1 nothing is written that version 0.1 does not know; it rises by one."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 import pytest

@@ -1,7 +1,5 @@
 """Overrides of a member's zone and capacity, and the rejection of stale plans."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_raft.confchange import ChangeType, ConfChangeV2, SingleChange

@@ -1,7 +1,5 @@
 """A split in the table: which grant divides, what children inherit, and what snapshots keep."""
 
-from __future__ import annotations
-
 from struct import pack
 
 import pytest

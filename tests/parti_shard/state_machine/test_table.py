@@ -1,7 +1,5 @@
 """The table: each guard of each command, and what holds whatever is applied in whatever order."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The table as the log's state machine: batches, membership changes, snapshots."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_raft.confchange import ChangeType, ConfChange, ConfChangeV2, SingleChange

@@ -1,7 +1,5 @@
 """Two members that serve the Admin API, and a client of each."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

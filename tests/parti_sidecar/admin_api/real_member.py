@@ -1,7 +1,5 @@
 """A real member behind a stub sidecar, for the views that read its table and its Raft state."""
 
-from __future__ import annotations
-
 from parti_raft.replica.values import RestoredState
 from parti_raft.types import ConfState, HardState, Snapshot, Term
 from parti_shard.ids import NO_MEMBER

@@ -1,7 +1,5 @@
 """Calls that are forwarded to a leader that accepts connections late, or never."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """Items of a PartiCluster's spec beside those that clients add."""
 
-from __future__ import annotations
-
 import pytest
 
 import parti

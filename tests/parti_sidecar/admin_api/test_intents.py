@@ -1,7 +1,5 @@
 """The last member that can serve is drained or removed only by force. Real members decide."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import product
 from types import SimpleNamespace

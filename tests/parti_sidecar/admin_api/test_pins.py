@@ -1,7 +1,5 @@
 """What the leader says about the member to which a partition is pinned."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """PrepareToStop reports what remains before its caller's deadline."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_sidecar.admin_api.service import PREPARE_MARGIN_MS, _prepare_timeout_s

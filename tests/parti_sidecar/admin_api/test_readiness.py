@@ -1,7 +1,5 @@
 """Querying members about their workers: which answer counts, and how long it is awaited."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from types import SimpleNamespace

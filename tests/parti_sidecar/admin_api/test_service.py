@@ -1,7 +1,5 @@
 """The Admin API: queries, changes forwarded to the leader, and argument validation."""
 
-from __future__ import annotations
-
 import asyncio
 from hashlib import sha256
 from pathlib import Path

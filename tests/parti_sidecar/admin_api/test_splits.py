@@ -1,7 +1,5 @@
 """A split is refused while another is under way or a worker cannot be queried."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.errors import PartiError

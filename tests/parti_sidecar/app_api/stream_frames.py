@@ -1,7 +1,5 @@
 """Build the frames of an application's stream."""
 
-from __future__ import annotations
-
 from google.protobuf.message import Message
 
 from parti_proto import app_pb2, stream_pb2

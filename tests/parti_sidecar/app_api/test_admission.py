@@ -1,7 +1,5 @@
 """A worker's stream reads the clock itself, although `settle` reuses the time of a frame (G1)."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

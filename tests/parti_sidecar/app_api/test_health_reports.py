@@ -1,7 +1,5 @@
 """A worker's report of its health is made fit for a status, a log and a label."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_proto import app_pb2

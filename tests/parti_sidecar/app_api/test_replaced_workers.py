@@ -3,8 +3,6 @@
 The stub's lease never ends, so an epoch is released only on such a proof.
 """
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from operator import methodcaller
 

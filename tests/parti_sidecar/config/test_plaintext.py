@@ -1,7 +1,5 @@
 """Beyond loopback, a sidecar needs certificates or the setting `plaintext`."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

@@ -1,7 +1,5 @@
 """Settings: precedence of sources, validation errors, and printing and reloading."""
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 from itertools import combinations
 from pathlib import Path

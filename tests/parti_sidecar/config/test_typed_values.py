@@ -1,7 +1,5 @@
 """Settings keep their literal text in UTF-8 and UTF-16, or fail with the cause."""
 
-from __future__ import annotations
-
 import codecs
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Parsing of `worker_url` and the worker's paths."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_server.settings.kinds import BadValueError

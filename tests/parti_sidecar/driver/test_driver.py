@@ -1,7 +1,5 @@
 """The driver: start-up, input from peers, and operations on the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The driver: how a member leaves, and how it fails."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator

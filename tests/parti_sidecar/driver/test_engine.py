@@ -1,7 +1,5 @@
 """The engine: the order of effects, what shares a poll, and how it ends."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """After the level is raised, older members are refused and the disk records the level."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

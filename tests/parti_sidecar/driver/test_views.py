@@ -1,7 +1,5 @@
 """The views for pages, probes and metrics, on real members in virtual time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import cast
 

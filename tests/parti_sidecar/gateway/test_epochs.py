@@ -1,7 +1,5 @@
 """When the gateway starts and releases an epoch."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_gateway.control import Closed, Revoke, Start

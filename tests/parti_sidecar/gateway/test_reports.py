@@ -1,7 +1,5 @@
 """The gateway's reports as metrics, spans and a section of the live page."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The health checks and hooks of the gateway's server."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The restarts of the gateway's process, and when it gets the table."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The values of the gateway's settings, and what its process imports."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

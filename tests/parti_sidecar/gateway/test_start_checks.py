@@ -1,7 +1,5 @@
 """A bare sidecar refuses a gateway that could serve stale state, or give a key two owners."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_operator import names

@@ -1,7 +1,5 @@
 """The store and messages over HTTP, on a running driver and real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import json

@@ -1,7 +1,5 @@
 """`GET /wait-for-drain` always responds, and begins a drain only for trusted callers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Ranges, transactions, watches, locks and items over HTTP, on a running driver."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import tracemalloc

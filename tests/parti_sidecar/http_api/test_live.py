@@ -1,7 +1,5 @@
 """The live page: access to events and controls, and the list of recent moves."""
 
-from __future__ import annotations
-
 import json
 from contextlib import AsyncExitStack, aclosing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Requests that a service mesh's proxy forwards from loopback do not count as local."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

@@ -1,7 +1,5 @@
 """Single and batched messages from the HTTP API through a real router to an HTTP worker."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from unittest.mock import Mock

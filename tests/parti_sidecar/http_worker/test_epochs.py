@@ -1,7 +1,5 @@
 """Ordering, leases, moves and splits, as an HTTP worker sees them."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_proto import app_pb2

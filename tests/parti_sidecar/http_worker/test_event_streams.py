@@ -1,7 +1,5 @@
 """Streamed replies over HTTP on both sides: `POST /v1/stream` to a worker's event stream."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

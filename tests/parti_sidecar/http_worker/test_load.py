@@ -1,7 +1,5 @@
 """The load of an HTTP worker: the time of its requests, and the header Parti-Cost."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.state_machine.policy import LoadBy, Policy

@@ -1,7 +1,5 @@
 """`GET /v1/ownership` tells an HTTP worker its epochs and the end of its lease."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import AsyncExitStack, asynccontextmanager, closing

@@ -1,7 +1,5 @@
 """Attaching and detaching an HTTP worker by its health, and reuse of connections."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 from unittest.mock import Mock

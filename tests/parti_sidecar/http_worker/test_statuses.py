@@ -1,7 +1,5 @@
 """How each status and response framing of an HTTP worker maps to a message's outcome."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Memory and `prepare`, as an HTTP worker sees them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Requests to the store that one caller awaits."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

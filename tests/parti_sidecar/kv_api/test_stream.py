@@ -1,7 +1,5 @@
 """One stream to the store: how answers are framed, and when it stops reading from the client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

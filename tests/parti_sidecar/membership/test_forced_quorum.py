@@ -1,7 +1,5 @@
 """Forcing a new quorum: which data survives, which members are fenced, and crashes on the way."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

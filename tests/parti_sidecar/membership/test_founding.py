@@ -1,7 +1,5 @@
 """When an empty member listens before it founds a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

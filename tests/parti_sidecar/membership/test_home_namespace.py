@@ -1,7 +1,5 @@
 """A pod that was restored with the settings of another namespace is recognized as a copy."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

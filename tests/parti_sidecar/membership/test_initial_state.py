@@ -1,7 +1,5 @@
 """A member's initial state after bootstrap, restart and join, and its settings."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A new member asks the known addresses in order until one admits it."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

@@ -1,7 +1,5 @@
 """How a member enters its cluster: by bootstrap or by join."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """A member without a leader announces its address at the `join` names."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import cast

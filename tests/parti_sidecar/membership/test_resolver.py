@@ -1,7 +1,5 @@
 """DNS resolution: several addresses, none, and lookups that hang."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Backups of running drivers, and the clusters that are restored from them."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

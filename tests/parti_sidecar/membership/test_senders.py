@@ -1,7 +1,5 @@
 """When a sender is refused admission, and that it cannot bootstrap."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import msgspec

@@ -1,7 +1,5 @@
 """A sidecar says that it lacks CPU only if it both waits for one and lags."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_sidecar.metrics.loop_lag import WARN_AGAIN_S, LoopLagProbe

@@ -1,7 +1,5 @@
 """Metrics: every row of the catalog reads, what is exposed parses, the meters count right."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from pathlib import Path

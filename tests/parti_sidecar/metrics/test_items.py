@@ -1,7 +1,5 @@
 """The number of items in each set."""
 
-from __future__ import annotations
-
 import pytest
 
 import parti

@@ -1,7 +1,5 @@
 """The most recently learned address of a member is used."""
 
-from __future__ import annotations
-
 from parti_shard.ids import MemberId
 from parti_sidecar.peer_api.address_book import AddressBook
 

@@ -1,7 +1,5 @@
 """Detours between real servers: the relay's refusals, the tunnel's bytes, and moving links."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """Links to members that refuse the stream or violate the protocol."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """A member that connects from a new address is checked against its known address."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """How many connections links need, and that slow or silent members cost no others."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

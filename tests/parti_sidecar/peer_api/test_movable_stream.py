@@ -1,7 +1,5 @@
 """Both ends of a movable stream, joined by connections that delay frames and break."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import deque

@@ -1,7 +1,5 @@
 """Snapshots between members: whole, in pieces, cut and resumed, damaged, too large."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Repeated questions for a member's status, to real gRPC servers."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from types import SimpleNamespace
 

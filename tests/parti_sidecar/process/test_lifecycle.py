@@ -1,7 +1,5 @@
 """The process lifecycle: order of steps, signals, failures and leftover files."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """A log whose reader hangs or is gone."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

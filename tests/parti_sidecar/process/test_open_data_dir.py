@@ -1,7 +1,5 @@
 """The recovery steps that run when a data directory is opened."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The division of the open-file limit among connections."""
 
-from __future__ import annotations
-
 import logging
 
 import msgspec

@@ -1,7 +1,5 @@
 """When a member reports that its calls fail."""
 
-from __future__ import annotations
-
 import pytest
 
 from parti_shard.messages.recent_calls import RecentCalls

@@ -1,7 +1,5 @@
 """Supervision of tasks, the probe of the event loop, the clocks."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import platform

@@ -1,7 +1,5 @@
 """Fitting the size settings to the data volume."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """An HTTP/2 client whose frames a test controls."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 

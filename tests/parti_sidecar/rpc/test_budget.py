@@ -1,7 +1,5 @@
 """The limits on the bytes of gRPC calls, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Frames against batches: round trips, defaults, and every array that can be wrong."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

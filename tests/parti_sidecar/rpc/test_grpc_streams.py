@@ -1,7 +1,5 @@
 """The gRPC stream writer: stalls and failed writes."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Packed frames carry what protobuf frames do, and are checked as strictly."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

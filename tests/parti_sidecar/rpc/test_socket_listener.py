@@ -3,8 +3,6 @@
 `app_api/test_stream_transports.py` has the rules of the streams themselves.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, asynccontextmanager
 

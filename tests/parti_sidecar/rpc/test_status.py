@@ -1,7 +1,5 @@
 """Failures as gRPC statuses: every reason has a code, nothing is lost, nothing grows too large."""
 
-from __future__ import annotations
-
 from typing import cast
 
 import grpc

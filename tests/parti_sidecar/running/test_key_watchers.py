@@ -1,7 +1,5 @@
 """The index of watchers, against a list of all changes."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Waiting for the outcomes of requests and for conditions."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

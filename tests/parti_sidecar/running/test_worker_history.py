@@ -1,7 +1,5 @@
 """What a sidecar remembers of its workers, and how it observes a frozen one's connection."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Runs a function in a forked child, for tests that need a process to die."""
 
-from __future__ import annotations
-
 import os
 import signal
 import warnings

@@ -1,7 +1,5 @@
 """The writes during which tests crash the storage."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Shared helpers of the storage tests: value builders and a self-closing storage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

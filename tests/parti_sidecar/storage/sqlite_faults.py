@@ -1,7 +1,5 @@
 """Open a storage whose SQLite calls can fail."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -4,8 +4,6 @@
 `closed` is a directory after a clean close.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import sqlite3

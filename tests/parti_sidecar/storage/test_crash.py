@@ -4,8 +4,6 @@ A killed process does not show what a power cut loses, because the kernel keeps 
 relies on SQLite's FULL mode, verified at open, and on `fdatasync` before each rename.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

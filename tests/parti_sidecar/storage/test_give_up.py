@@ -1,7 +1,5 @@
 """A removed member's directory is reinitialized safely, even with a crash at any step."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

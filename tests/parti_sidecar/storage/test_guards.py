@@ -4,8 +4,6 @@ A killed process loses nothing that it has given to the kernel, so only the call
 what would survive a power cut.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The identity record's format makes an old version refuse data of a newer level."""
 
-from __future__ import annotations
-
 import errno
 import struct
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Merging never changes what results; that is shown against the model in `test_model`."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

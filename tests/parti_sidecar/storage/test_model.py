@@ -1,7 +1,5 @@
 """Both storages against one simple model: any history of steps, reopened now and then."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ them and bases its witness, votes and answers on them. The disk model here keeps
 as of its last sync, and a name once its directory was synced.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A database that is newer than the witness must still not revert the witnessed state."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

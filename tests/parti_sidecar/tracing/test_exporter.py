@@ -1,7 +1,5 @@
 """The span exporter against collectors that refuse, hang or disconnect, and the collector's URL."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socketserver

@@ -2,8 +2,6 @@
 harmless.
 """
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

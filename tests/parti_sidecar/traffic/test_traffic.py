@@ -1,7 +1,5 @@
 """Traffic sampling against known traffic in virtual time, and the polling of members."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 from unittest.mock import Mock

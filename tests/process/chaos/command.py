@@ -1,7 +1,5 @@
 """The command line of `python -m tests.chaos`."""
 
-from __future__ import annotations
-
 import argparse
 import logging
 import sys

@@ -5,8 +5,6 @@ addresses to a socket inode with one hash lookup (reading /proc/net/tcp takes 0.
 /proc/PID/fd shows which process has that inode open.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import sys

@@ -9,8 +9,6 @@ Half of the writers use compare-and-set with their last revision, so a wrong rep
 next round. Snapshots, which contain the sessions, are forced often.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

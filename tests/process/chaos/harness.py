@@ -1,7 +1,5 @@
 """A cluster of real processes with injectable network and disk faults."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -17,8 +17,6 @@ unavoidably finishes late; epochs exist to fence it. Such *thawed* calls are cou
 against the reported outcomes, but are exempt from the other rules.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ revision, and the checker can treat a compare-and-set by revision as one by valu
 after some operations, so that each history stays searchable however many outcomes are unknown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -4,8 +4,6 @@ The load is open-loop: messages are sent at a fixed rate, regardless of earlier 
 number in flight per client is bounded; messages that this holds back are counted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Iterable, Sequence

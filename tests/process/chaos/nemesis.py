@@ -1,7 +1,5 @@
 """Inject the planned faults into a running cluster, and undo them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

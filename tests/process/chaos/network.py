@@ -8,8 +8,6 @@ A cut holds bytes instead of dropping them, as TCP would retransmit them. The re
 acknowledges them, so the sidecars see every cut as silence.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial

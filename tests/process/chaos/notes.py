@@ -6,8 +6,6 @@ processes of the machine share. Each file belongs to one process and is append-o
 resume where it stopped.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from collections.abc import Iterator

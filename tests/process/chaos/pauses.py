@@ -1,7 +1,5 @@
 """How long partitions were not served while messages for them kept coming."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final

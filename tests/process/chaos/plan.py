@@ -6,8 +6,6 @@ before any repeats. Members are random numbers here, which the run takes modulo 
 count. The seed reproduces the plan, not the behaviour of the processes.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

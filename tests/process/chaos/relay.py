@@ -1,7 +1,5 @@
 """One relayed connection: two sockets, and a pipe for each direction."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

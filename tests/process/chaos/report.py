@@ -1,7 +1,5 @@
 """The results of a run, as counts that can be merged and printed as text or JSON."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """A rolling restart under load: no request may fail, and pauses are measured."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -5,8 +5,6 @@ through every sidecar, no process may have exited unexpectedly, and every messag
 outcome.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

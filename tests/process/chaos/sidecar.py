@@ -6,8 +6,6 @@ The sidecar's code is unchanged. It only gets an ordinary flag (its advertised a
 wrapper around its storage.
 """
 
-from __future__ import annotations
-
 import sys
 
 from parti_sidecar import main as product

@@ -1,7 +1,5 @@
 """A storage wrapper that delays each write while a control file exists."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A two-minute chaos run; `python -m tests.chaos` runs longer ones."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The report files that `python -m tests.chaos` writes."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Finding the process that dialled a connection."""
 
-from __future__ import annotations
-
 import os
 import socket
 

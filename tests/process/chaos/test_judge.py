@@ -1,7 +1,5 @@
 """The chaos checker finds each kind of violation, and has no false positives."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from tests.process.chaos.judge import Fault, Judge, Sent, Window, message_of

@@ -1,7 +1,5 @@
 """Key-value histories: a correct store passes the checker, and a broken one fails."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import cast

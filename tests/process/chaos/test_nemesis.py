@@ -1,7 +1,5 @@
 """The links that each network fault affects, and the conditions that it sets."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import cast
 

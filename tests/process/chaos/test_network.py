@@ -1,7 +1,5 @@
 """How the relay network treats the bytes of real connections."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Notes are read incrementally, including open calls and truncated files."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Pauses are measured between messages and at both ends of the load."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from tests.process.chaos.notes import HandlerCall

@@ -1,7 +1,5 @@
 """The fault plan covers all kinds and is determined by its seed."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 import pytest

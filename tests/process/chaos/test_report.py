@@ -1,7 +1,5 @@
 """Reports can be merged and stored as JSON."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from tests.process.chaos.judge import DESCRIPTIONS_MAX, Fault

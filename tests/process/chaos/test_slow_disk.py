@@ -1,7 +1,5 @@
 """The slow disk's control file, and the flags that route a sidecar through the relay network."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -8,8 +8,6 @@ is healed.
 Above `HELD_BYTES_MAX` a pipe stops reading, which pushes back on the sender.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Run `python -m tests.process.chaos.worker NOTES_FOLDER` beside a sidecar.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

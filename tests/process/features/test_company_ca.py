@@ -1,7 +1,5 @@
 """Real sidecars and the CLI use the Secrets of the cert-manager example."""
 
-from __future__ import annotations
-
 import asyncio
 from hashlib import sha256
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`parti entities convert` on a real cluster, while turns run and a member is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

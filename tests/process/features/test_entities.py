@@ -1,7 +1,5 @@
 """Entities on real clusters: the measurements of `tests.bench.entities` at a small size."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """`parti dev up --entities`: real sidecars and hosts, and an application without an SDK."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

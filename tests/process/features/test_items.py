@@ -1,7 +1,5 @@
 """Named items on real members."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

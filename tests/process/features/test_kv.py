@@ -1,7 +1,5 @@
 """The store on real processes: retried writes are applied once, even if the leader dies."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """The OpenAPI description against the routes and answers of a real sidecar."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """How a sidecar exits: when it cannot start beside a running cluster, and on a second SIGTERM."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Streamed replies between real processes."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Random tells in a cluster with PostgreSQL: under faults, and in a roll from the last release."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """TLS between real sidecars: enabling, disabling, renewal and CA rotation."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable

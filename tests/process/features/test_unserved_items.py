@@ -1,7 +1,5 @@
 """Items whose owner has no function for their set are reported, on real members."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import urllib.request

@@ -1,7 +1,5 @@
 """Wait for the members of an encrypted cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

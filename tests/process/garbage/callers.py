@@ -1,7 +1,5 @@
 """Each way to call an application. A caller returns whether the text came back, or it raises."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import uuid

@@ -6,8 +6,6 @@ runs a module without the collector. At SIGUSR2, it writes a census to the file 
 SIGUSR1, it enables the collector and leaves an old cycle, whose collection creates that file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import gc

@@ -1,7 +1,5 @@
 """Each way in which calls can end. An ending makes TIMES calls of 100 KB with each caller."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Two members with TLS whose processes do not collect garbage, and the check of an operation."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -3,8 +3,6 @@
 The collector counts objects, not bytes, so a few reference cycles can fill a container.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing, suppress
 from functools import partial

@@ -5,8 +5,6 @@ It serves the interoperability cases, health checks, and `shop.Carts`: `Add` not
 exists. All servers share the folder in the argument.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

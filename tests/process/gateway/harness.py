@@ -1,7 +1,5 @@
 """A local cluster with gateways, whose servers share a store and a journal."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

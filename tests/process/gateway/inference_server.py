@@ -4,8 +4,6 @@ It responds with 503 while it loads. After each stream, it closes the connection
 that says so.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

@@ -5,8 +5,6 @@ opens the document KEY, which is saved and forgotten after its last connection. 
 folder that all servers share, and every server appends what it does to the journal there.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

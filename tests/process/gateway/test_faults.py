@@ -1,7 +1,5 @@
 """Real gateways while members freeze, and while their processes and servers die."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

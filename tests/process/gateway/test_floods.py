@@ -1,7 +1,5 @@
 """Floods past each limit of a real gateway, whose memory is capped, are refused."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import re

@@ -1,7 +1,5 @@
 """Real gRPC libraries at both ends of real gateways."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import Counter

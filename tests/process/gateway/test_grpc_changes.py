@@ -3,8 +3,6 @@
 Every key has a loop of unary calls and an endless stream. The servers' journal shows what ran.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Requests and WebSockets through real gateways, while partitions move."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Trailers, early answers and the access log between a released gateway and today's."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Rust's tonic, with its default settings, as the client and the server of real gateways."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

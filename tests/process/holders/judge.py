@@ -4,8 +4,6 @@ It allows what G1 allows, that work which has begun may end late. G1's other con
 excused here. The scenarios stay outside them: see `scenarios.py`.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ work begins and ends. The token is an epoch or a lock's token. A unit lasts for 
 `hold-MEMBER` exists, so the test decides when the holder turns to its backlog.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

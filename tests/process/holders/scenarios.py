@@ -7,8 +7,6 @@ They stay outside the conditions of G1 in three ways:
 - The command of `parti lock` stays inside its work until `parti lock` has exited.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

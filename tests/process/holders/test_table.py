@@ -1,7 +1,5 @@
 """Each holder of a lease or lock meets each fault, with real processes and one judge."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Clusters of real sidecars whose workers are HTTP servers, and an HTTP client for them."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """The background work of examples/http/background never runs at two owners of a partition."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Go servers beside real sidecars, through drains, kills, freezes and a rolling update."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import select

@@ -1,7 +1,5 @@
 """The hello application in each language, in its own runtime, and the session of its page."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

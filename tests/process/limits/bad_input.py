@@ -1,7 +1,5 @@
 """Shared by the tests of invalid input: a small cluster, and a check that it still serves."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

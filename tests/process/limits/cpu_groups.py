@@ -1,7 +1,5 @@
 """CPU limits as Kubernetes sets them, with cgroups of version 1 or 2."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress

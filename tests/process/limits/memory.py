@@ -1,7 +1,5 @@
 """Measures and caps the memory of a sidecar's process (Linux only)."""
 
-from __future__ import annotations
-
 import re
 import resource
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Start sidecars for the tests of limits, and wait until they serve."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Every API refuses invalid input with a specific error, and keeps serving."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Invalid bytes on a stream between members close that stream with a specific error."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """One real sidecar accepts each limit through the public API, and refuses one more by name."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """The built-in gRPC server under a memory cap: large calls, stuck clients, a drain under load."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time

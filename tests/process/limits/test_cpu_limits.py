@@ -1,7 +1,5 @@
 """With little CPU, a cluster slows down and never collapses. `tests.bench.cpu_limits` has more."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """An entity's method that hangs or ends its Python worker stays local, and is reported."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -5,8 +5,6 @@ calls concurrently, and writes lines `ID STATUS DETAILS REPLY...`. Messages are 
 are `unary` and `gzip` for `Send`, and `stream` for `SendStream` with a half-close.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

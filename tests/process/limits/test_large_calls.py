@@ -1,7 +1,5 @@
 """Many gRPC calls with values of 1 MB fit into the memory that the docs recommend."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path

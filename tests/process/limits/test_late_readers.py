@@ -1,7 +1,5 @@
 """Clients that read their replies late: buffering is bounded, and other clients are not delayed."""
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import time

@@ -1,7 +1,5 @@
 """Full queues and expired deadlines: messages are refused in time, with the right `executed`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A sidecar with a low open-file limit, and applications that keep their clients open."""
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import socket

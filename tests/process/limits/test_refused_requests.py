@@ -1,7 +1,5 @@
 """Requests that were refused take no memory afterwards."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

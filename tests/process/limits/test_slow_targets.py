@@ -1,7 +1,5 @@
 """A stuck or fatal handler stays local for unary and HTTP callers, and is named to the operator."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import urllib.error

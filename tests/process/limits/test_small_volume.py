@@ -1,7 +1,5 @@
 """The smallest volume that a PartiCluster may ask for, as a real file system of that size."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

@@ -3,8 +3,6 @@
 Workers and callers have no limit. Members advertise names and answer readiness probes, as in pods.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sys

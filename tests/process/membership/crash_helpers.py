@@ -1,7 +1,5 @@
 """Check that a cluster serves and has its voters after a crash."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """Whole clusters that were copied with their settings, or restored into another namespace."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

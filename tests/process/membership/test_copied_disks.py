@@ -1,7 +1,5 @@
 """Cloned machines and copied disks: two processes with one member id."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

@@ -3,8 +3,6 @@
 Every test checks the safety rules of `history`, and adds its own expectations.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

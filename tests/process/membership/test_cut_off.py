@@ -1,7 +1,5 @@
 """A member cut off from the others: strict mode refuses, available mode serves for a while."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

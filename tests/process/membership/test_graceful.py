@@ -1,7 +1,5 @@
 """Planned changes under load: growth, shrinking and rolling restarts. No message may fail."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A member that keeps `--bootstrap` and loses its disk founds no second cluster."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """Joining as in Kubernetes: all pods get the same join list, and one is asked to bootstrap."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

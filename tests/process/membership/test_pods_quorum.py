@@ -1,7 +1,5 @@
 """A permanently lost quorum: one survivor continues, old members are refused, new ones join."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A removed member that is restarted either waits, or joins under a new id."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

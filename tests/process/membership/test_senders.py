@@ -1,7 +1,5 @@
 """Real sidecars of the role sender: they send, get no vote, and leave nothing behind."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

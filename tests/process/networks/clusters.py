@@ -1,7 +1,5 @@
 """Clusters on the same hosts: one is called through the SDK, and one through its gateways."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

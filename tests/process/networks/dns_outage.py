@@ -5,8 +5,6 @@
 It must run in network, mount and process namespaces of its own, which `test_lookups.py` makes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -4,8 +4,6 @@ Calls enter at every member, and have a timeout of 2 s. Each scenario prints how
 took, and fails only far beyond G9's bound, because the machine may be busy.
 """
 
-from __future__ import annotations
-
 import signal
 from dataclasses import dataclass, field
 from itertools import permutations

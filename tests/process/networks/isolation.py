@@ -1,7 +1,5 @@
 """Runs a module of this folder in namespaces of its own, where it reaches no other host."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

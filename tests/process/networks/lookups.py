@@ -10,8 +10,6 @@ must reach a name whose lookup has failed. After one lost packet, its first atte
 
 # ruff: noqa: PLC0415 - gRPC reads its environment when it is imported
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A DNS server that answers, stays silent, is slow or refuses, for a namespace of a test."""
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

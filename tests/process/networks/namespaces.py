@@ -5,8 +5,6 @@ namespace of its own. It reaches every host whatever the rules say, since they a
 that pass through it.
 """
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections import defaultdict

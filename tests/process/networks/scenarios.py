@@ -7,8 +7,6 @@ After every scenario, all calls succeed again, none fails until no member report
 judge checks the whole history. The scenarios in which a lasting fault heals are in `healing.py`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -7,8 +7,6 @@ work on a request ends when its connection closes, as the gateway's guarantee re
 The ids `slow` and `streamed` ask for a long answer, which takes no turn and is not recorded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -3,8 +3,6 @@
 `lookups.py` has the assertions for each part of parti, and `dns_outage.py` those for clusters.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.process.networks.isolation import MARKS, SCENARIO_S, namespace_programs, run_isolated

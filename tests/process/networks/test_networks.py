@@ -3,8 +3,6 @@
 Each scenario runs in namespaces of its own, so it reaches no other host and leaves nothing behind.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Calls that enter at every member, and the rules that hinder them."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import Counter

@@ -5,8 +5,6 @@
 A long call has a key of its own, and the payload `slow` or `streamed`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Requests with Zipf keys to `cache_worker`, which count hits, misses and stale values."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sys

@@ -5,8 +5,6 @@
 An empty reply is a miss. A message without a key is answered with how its partition was prepared.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

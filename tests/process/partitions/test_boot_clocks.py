@@ -1,7 +1,5 @@
 """Applications in a time namespace: their boot clock is not that of their sidecar."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from pathlib import Path

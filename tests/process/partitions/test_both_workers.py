@@ -1,7 +1,5 @@
 """The same scenarios for the Python worker and for the Go worker, which has the race detector."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Handlers on several members that wait for each other in a cycle."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

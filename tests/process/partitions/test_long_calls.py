@@ -1,7 +1,5 @@
 """Announced moves and load by handler time on real members."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the CLI and the live page show for a member whose worker died, during the grace period."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

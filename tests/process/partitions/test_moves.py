@@ -1,7 +1,5 @@
 """Two thousand moves back and forth under load: no overlap, nothing lost, nothing failed."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import subprocess

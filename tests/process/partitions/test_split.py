@@ -1,7 +1,5 @@
 """Splits of real clusters: under faults, from the command line, and with the released SDK."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

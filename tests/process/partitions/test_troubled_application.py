@@ -1,7 +1,5 @@
 """An application that cannot load its partitions: they move away, and the reason is reported."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

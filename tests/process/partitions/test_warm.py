@@ -1,7 +1,5 @@
 """Warm moves between real members: a rolling restart, a split, and `prepare`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Workers that crash, hang, freeze, never release a partition, are duplicated, or are absent."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Wait until a worker has begun a message."""
 
-from __future__ import annotations
-
 import asyncio
 
 from tests.process.harness import Harness

@@ -1,7 +1,5 @@
 """No password in an application's error reaches a reader, a status, an Event or a sidecar's log."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`make bench` runs every load and produces valid figures."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

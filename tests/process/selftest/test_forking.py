@@ -1,7 +1,5 @@
 """Forked programs: each caller gets the right pid and exit code, each fork its own environment."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The history checker accepts correct histories and names each kind of violation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Port reservations between concurrent tests."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.process import ports

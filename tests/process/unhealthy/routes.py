@@ -1,7 +1,5 @@
 """One member's route to a server, which a test can break."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

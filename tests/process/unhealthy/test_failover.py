@@ -3,8 +3,6 @@
 The tests print the longest pause of any key, and do not judge it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Real clusters that serve the entities of `nodes.py`, and the run of a graph on one."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -4,8 +4,6 @@ A graph is a tree of gathers. All of its methods are shared,
 and it may return to any entity. Each call returns the number of calls that it stands for.
 """
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import dataclass, field
 from random import Random

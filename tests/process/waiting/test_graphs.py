@@ -3,8 +3,6 @@
 These tests need real sidecars, because the sandbox has no windows.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.process.waiting.clusters import TIMEOUT_S, hosted_cluster, python_cluster, run_graph

@@ -1,7 +1,5 @@
 """The OTLP receiver of the OpenTelemetry Collector as a process, and the spans that it accepted."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """Chromium for the tests of the live page. `PARTI_SCREENSHOTS=FOLDER` keeps their screenshots."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A relay in front of a member's peer port, which can break the connections of one other member."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

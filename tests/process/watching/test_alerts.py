@@ -3,8 +3,6 @@
 The sidecars are scraped after each step, and promtool takes each scrape for a minute.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """A small run of the benchmark of tracing overhead."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

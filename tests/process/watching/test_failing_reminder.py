@@ -1,7 +1,5 @@
 """The hint of `parti members` and the runbook name the command that lists a failing reminder."""
 
-from __future__ import annotations
-
 import re
 import sys
 

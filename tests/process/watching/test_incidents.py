@@ -5,8 +5,6 @@ promtool evaluates the chart's alerts on the scrapes from before, during and aft
 Each scrape is repeated for minutes, because the alerts wait longer than a test can.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

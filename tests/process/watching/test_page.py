@@ -3,8 +3,6 @@
 `PARTI_SCREENSHOTS=FOLDER` keeps the screenshots; `live-page.png` is the one of the docs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

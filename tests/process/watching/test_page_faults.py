@@ -1,7 +1,5 @@
 """The live page shows each fault and its member within 20 s, and none in a healthy cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

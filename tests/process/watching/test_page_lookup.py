@@ -1,7 +1,5 @@
 """The live page's lookup agrees with `parti locate`, and with where each kind of worker runs."""
 
-from __future__ import annotations
-
 import asyncio
 from urllib.parse import quote
 

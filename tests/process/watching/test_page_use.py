@@ -1,7 +1,5 @@
 """What an operator does on the live page: blame a member, move, watch its age, show entities."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

@@ -1,7 +1,5 @@
 """What the operator reads about failing handlers, from real sidecars with each kind of worker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -3,8 +3,6 @@
 With `-s` the traces are printed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A real cluster, with its live page in Chromium and its commands."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

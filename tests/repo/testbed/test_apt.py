@@ -1,7 +1,5 @@
 """Installing packages waits for apt's lock, which automatic upgrades hold for minutes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The testbed's groups in a folder that imitates the tree of cgroups v2."""
 
-from __future__ import annotations
-
 from tests.kube.testbed import cgroups
 
 

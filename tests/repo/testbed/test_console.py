@@ -1,7 +1,5 @@
 """Extracting commands and expected output from a page of the manual."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.kube.scenarios.console import Pasted, commands, difference, section

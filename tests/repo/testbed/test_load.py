@@ -1,7 +1,5 @@
 """The scenarios' load stops quickly, and reports abandoned messages as unknown."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`PARTI_COMPILE` applies to today's images only, because compiling a release takes minutes."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import nullcontext
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The pure parts of the scenarios' harness: copying records, settling and reporting."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from pathlib import Path

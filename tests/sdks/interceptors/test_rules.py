@@ -6,8 +6,6 @@ does what its argument `then` says. `read` returns an entity's saved count and i
 With the argument `sandbox`, an application takes calls as lines of JSON.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import itertools

@@ -1,7 +1,5 @@
 """Builds one application in TypeScript and in Go, and stores its entities for an archive."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

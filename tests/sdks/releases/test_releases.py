@@ -1,7 +1,5 @@
 """Applications in TypeScript and Go continue with what each release's SDK and host have stored."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

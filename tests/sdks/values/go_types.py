@@ -1,7 +1,5 @@
 """Generates random Go types with one value each, as the source of `generated/main.go`'s cases."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Builds the table's three programs, and deploys them in turn on one cluster and one database."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

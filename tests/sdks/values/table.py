@@ -1,7 +1,5 @@
 """The values that pass between Python, TypeScript and Go, as each language writes them."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone

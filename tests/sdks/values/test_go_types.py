@@ -1,7 +1,5 @@
 """Values of random Go types come back equal, or are refused by the name of a lossy field."""
 
-from __future__ import annotations
-
 import shutil
 from collections import Counter
 from pathlib import Path

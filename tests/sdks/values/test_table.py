@@ -4,8 +4,6 @@ One cluster runs nine deployments on one database. The old version of each langu
 new version of each reads and saves again, and the old one reads what is left.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Workers, entities and callers in Go and TypeScript."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """An HTTP server, as a worker that the Python client calls, and behind the gateway."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import asynccontextmanager, closing

@@ -1,7 +1,5 @@
 """Python workers and entities, called by the Python client."""
 
-from __future__ import annotations
-
 import tempfile
 from contextlib import asynccontextmanager
 from functools import partial
