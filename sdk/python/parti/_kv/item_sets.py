@@ -1,5 +1,6 @@
 """`client.items(name)`: adding, removing and listing the items of one set."""
 
+import builtins
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from typing import Any
@@ -60,7 +61,7 @@ class ItemSet:
         entry = await self._kv.get(key, timeout=self._timeout)
         return None if entry is None else self._read(key, entry.value)
 
-    async def list(self) -> list[ItemSpec]:
+    async def list(self) -> builtins.list[ItemSpec]:
         """Return all items, sorted by name. Pages of 1,000 are read separately, not as a
         snapshot.
         """
