@@ -1,3 +1,3 @@
 """The version of this program; a test compares it with the packaging."""
 
-VERSION = "0.15.0.dev0"
+VERSION = "0.16.0.dev0"

@@ -8,7 +8,7 @@ spec:
   template:
     metadata:
       annotations:
-        parti.dev/sidecar-image: ghcr.io/parti-dev/parti-sidecar:0.15.0.dev0
+        parti.dev/sidecar-image: ghcr.io/parti-dev/parti-sidecar:0.16.0.dev0
     spec:
       containers:
       - name: operator

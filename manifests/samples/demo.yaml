@@ -10,7 +10,7 @@ spec:
     spec:
       containers:
         - name: app
-          image: ghcr.io/parti-dev/parti-example:0.15.0.dev0
+          image: ghcr.io/parti-dev/parti-example:0.16.0.dev0
           resources:
             requests:
               cpu: 50m

@@ -39,7 +39,7 @@ spec:
     unhealthyFailover: 4s
     failure: 10m
   sidecar:
-    image: ghcr.io/parti-dev/parti-sidecar:0.15.0.dev0
+    image: ghcr.io/parti-dev/parti-sidecar:0.16.0.dev0
     imagePullPolicy: IfNotPresent
     logLevel: info
     resources:

@@ -8,4 +8,4 @@ spec:
     spec:
       containers:
         - name: app
-          image: ghcr.io/parti-dev/parti-example:0.15.0.dev0
+          image: ghcr.io/parti-dev/parti-example:0.16.0.dev0

@@ -51,7 +51,7 @@ def test_an_image_that_only_a_registry_has_is_refused() -> None:
 
 
 def test_an_image_that_was_built_here_needs_no_registry() -> None:
-    for name in ("localhost/below:1", "ghcr.io/parti-dev/parti-sidecar:0.15.0.dev0"):
+    for name in ("localhost/below:1", "ghcr.io/parti-dev/parti-sidecar:0.16.0.dev0"):
         assert buildah.bases(f"ARG BELOW={name}\nFROM ${{BELOW}}\n") == []
 
 
