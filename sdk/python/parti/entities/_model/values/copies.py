@@ -3,22 +3,19 @@
 Like `compare.py`, it works on whole columns of values, with built-in functions.
 """
 
-from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterable, Sequence
+from collections import OrderedDict, defaultdict, deque
+from collections.abc import Callable, Iterable
 from enum import Enum
-from itertools import chain, compress, count, islice, repeat
-from operator import attrgetter, ne, setitem
-from typing import Any, Final, get_origin
+from itertools import chain, islice, repeat
+from operator import attrgetter, setitem
+from typing import Any, Final
 
 import msgspec
-from msgspec import Raw
 
 from parti.entities._model.values import records
 from parti.entities._model.values.compare import CONTAINERS, IMMUTABLE, SCALARS, Column
-from parti.entities._model.values.decoding import Reader
 from parti.entities._model.values.exact_types import all_of_types
-from parti.entities._model.values.hints import Option, mentioned, options, per_class
-from parti.entities._model.values.plain import pack, unpack
+from parti.entities._model.values.hints import per_class
 from parti.entities._model.values.scalars import base_of, is_value_type
 
 STATE_BYTES_MIN = 4 << 10  # a smaller state is decoded about as fast as it is copied
@@ -27,95 +24,17 @@ ORDINARY_BYTES_MIN = 32 << 10  # the same for ordinary values, which are decoded
 
 _BASES: Final[tuple[Any, ...]] = (defaultdict, OrderedDict, *CONTAINERS)
 _BUILT_IN: Final = (list, tuple, set, frozenset, dict)
-_BY_ITEM: Final = (list, tuple, deque, dict, OrderedDict, Counter, defaultdict)
 _PRIVATE: Final = "__pydantic_private__"
 _FIELDS_SET: Final = "__pydantic_fields_set__"
 _copy_struct: Final = attrgetter("__copy__")(msgspec.Struct)
 _DICT: Final = attrgetter("__dict__")
 _flat: Final = chain.from_iterable
-raw_items: Final = msgspec.msgpack.Decoder(list[Raw]).decode
-raw_entries: Final = msgspec.msgpack.Decoder(dict[Any, Raw]).decode
 
 Values = dict[str, Any]
 
 
 class CannotCopyError(TypeError):
     """A value has a part that only decoding can recreate."""
-
-
-class OrdinaryFields(dict[str, Any]):
-    """The kept copy of an ordinary state, which lacks the fields that have dataclasses."""
-
-
-class OrdinaryCopier:
-    """Copies the fields of a kind whose states are ordinary, as `ordinary.py` defines it.
-
-    The annotation tells how deep an ordinary value is, so a flat dict or list is copied without a
-    look at its items. A field with dataclasses is decoded instead, because that is just as fast.
-    """
-
-    def __init__(self, name: str, hints: dict[str, Any]) -> None:
-        decoded = {field: hint for field, hint in hints.items() if has_records(hint)}
-        self._names = list(hints)
-        self._copiers = {x: _by_annotation(hints[x]) for x in hints if x not in decoded}
-        self._rest = Reader(msgspec.defstruct(name, list(decoded.items()))) if decoded else None
-        self.has_containers = any(self._copiers.values())  # without any, a copy saves nothing
-
-    def copied(self, values: Values) -> OrdinaryFields:
-        """Return a copy of the fields that have no dataclasses."""
-        copiers = self._copiers.items()
-        return OrdinaryFields({x: copy(values[x]) if copy else values[x] for x, copy in copiers})
-
-    def restored(self, kept: Values, state: bytes) -> Values:
-        """Return new values for all fields of a state, from what `copied` has returned for it."""
-        values = self.copied(kept)
-        if self._rest is not None:
-            values |= msgspec.structs.asdict(self._rest.unpack(state))
-        return {name: values[name] for name in self._names}
-
-
-def has_records(hint: Any) -> bool:
-    """Return whether an annotation mentions a class with fields, such as a dataclass."""
-    return any(records.fields(cls) is not None for cls in mentioned(hint))
-
-
-def _by_annotation(hint: Any) -> Callable[[Any], Any] | None:
-    """Return a function that copies an ordinary value without records; None if it is immutable."""
-    if hint is Any:
-        return _untyped
-    accepted = options(hint)
-    rules = {x.cls: _container_by_annotation(x) for x in accepted if x.cls in (list, set, dict)}
-    if not rules:
-        return None
-    if len(accepted) == 1:
-        return rules[accepted[0].cls]
-    return lambda value: rules[type(value)](value) if type(value) in rules else value
-
-
-def _container_by_annotation(option: Option) -> Callable[[Any], Any]:
-    copy = _by_annotation(option.args[-1] if option.args else Any)
-    if copy is None or option.cls is set:
-        shallow: Callable[[Any], Any] = option.cls.copy
-        return shallow
-    if copy is _untyped:
-        return _untyped_items if option.cls is list else _untyped_values
-    if option.cls is list:
-        return lambda items: [*map(copy, items)]
-    return lambda entries: dict(zip(entries, map(copy, entries.values()), strict=True))
-
-
-def _untyped(value: Any) -> Any:
-    return value if type(value) in SCALARS else unpack(pack(value))
-
-
-def _untyped_items(items: list[Any]) -> Any:
-    return items.copy() if all_of_types(items, SCALARS) else _untyped(items)
-
-
-def _untyped_values(entries: dict[Any, Any]) -> dict[Any, Any]:
-    if all_of_types(entries.values(), SCALARS):
-        return entries.copy()
-    return dict(zip(entries, _untyped([*entries.values()]), strict=True))
 
 
 def copied(value: Any, *, without_hooks: bool = False) -> Any:
@@ -163,49 +82,6 @@ def can_refill(cls: type) -> bool:
 @per_class
 def _base(cls: Any) -> Any:
     return next(base for base in _BASES if issubclass(cls, base))
-
-
-def decode_changes(reader: Reader, data: bytes, before: bytes, kept: Any) -> Any:
-    """Decode a field. Items of a sequence or dict that are encoded as `before` come from `kept`."""
-    cls = get_origin(reader.hint)  # `Annotated` could constrain or reorder the whole collection
-    if cls is not type(kept) or cls not in _BY_ITEM or reader.is_decoded_quickly:
-        return reader.unpack(data)
-    if cls not in (list, dict) and not reader.is_decoded_alike:
-        return reader.unpack(data)
-    if cls is tuple and Ellipsis not in options(reader.hint)[0].args:
-        return reader.unpack(data)
-    is_dict = isinstance(kept, dict)
-    parts, old = _parts(data, is_dict=is_dict), [*(kept.items() if is_dict else kept)]
-    found = positions(parts, _parts(before, is_dict=is_dict))
-    new = [parts[at] for at, position in enumerate(found) if position is None]
-    if is_dict:
-        decoded = reader.unpack(pack({key: Raw(item) for key, item in new})).items()
-    else:
-        decoded = reader.unpack(pack([*map(Raw, new)]))
-    fresh = iter(decoded)
-    return refilled(kept, [next(fresh) if at is None else old[at] for at in found])
-
-
-def positions(new: Sequence[Any], old: Sequence[Any]) -> list[int | None]:
-    """Return for each new item the position of an equal old one, or None. Each is used once."""
-    edited = [*islice(compress(count(), map(ne, new, old)), 2)]
-    if len(edited) < 2 and len(new) >= len(old):  # the usual turn appends, or edits one item
-        found: list[int | None] = [*range(len(old)), *repeat(None, len(new) - len(old))]
-        for at in edited:
-            found[at] = None
-        return found
-    known = defaultdict(list)
-    for at in reversed(range(len(old))):  # so that equal items keep their order
-        known[old[at]].append(at)
-    return [free.pop() if (free := known.get(item)) else None for item in new]
-
-
-def _parts(data: bytes, *, is_dict: bool) -> list[Any]:
-    """Return the encoding of each item of an encoded list, or with its key for a dict."""
-    if not is_dict:
-        return [*map(bytes, raw_items(data))]
-    entries = raw_entries(data)
-    return [*zip(entries, map(bytes, entries.values()), strict=True)]
 
 
 class _Copying:

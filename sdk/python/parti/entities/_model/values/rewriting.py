@@ -16,15 +16,14 @@ import msgspec
 from msgspec import Raw
 
 from parti.entities._model.values import exact, records
-from parti.entities._model.values.compare import Column, Comparison
-from parti.entities._model.values.copies import (
-    can_refill,
+from parti.entities._model.values.changed_items import (
     decode_changes,
     positions,
     raw_entries,
     raw_items,
-    refilled,
 )
+from parti.entities._model.values.compare import Column, Comparison
+from parti.entities._model.values.copies import can_refill, refilled
 from parti.entities._model.values.decoding import Reader
 from parti.entities._model.values.exact_types import all_of_types
 from parti.entities._model.values.plain import pack, unpack
