@@ -16,7 +16,8 @@ from parti._sending.stream import Link
 from parti._transport import calls as transport
 from parti._transport.connection import Sidecar
 from parti.entities import _limits as limits
-from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.database_errors import DatabaseUnavailableError
 from parti_common.formats.entity_calls import DATABASE_PROBLEM_CHARS_MAX
 from parti_common.text.passwords import without_passwords
 from parti_common.untraced import untraced

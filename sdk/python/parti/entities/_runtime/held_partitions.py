@@ -13,8 +13,10 @@ from typing import Final
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
-from parti.entities._runtime.common import Batcher, Common, DatabaseUnavailableError, logger
+from parti.entities._runtime.batcher import Batcher
+from parti.entities._runtime.common import Common, logger
 from parti.entities._runtime.database_check import DatabaseCheck
+from parti.entities._runtime.database_errors import DatabaseUnavailableError
 from parti.entities._runtime.due.timetable import Timetable
 from parti.entities._runtime.indexed_receipts import IndexedReceipts
 from parti.entities._runtime.memory import Memory

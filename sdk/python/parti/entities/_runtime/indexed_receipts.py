@@ -12,7 +12,8 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from parti.entities import _limits as limits
-from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.database_errors import DatabaseUnavailableError
 from parti.entities._runtime.packed_table import KEY_BYTES, PackedTable
 from parti.entities._runtime.receipts import ROWS, SLOT_MS, First, Receipt, Receipts, arguments_id
 from parti.entities._runtime.saved_rows import SavedRows

@@ -27,7 +27,8 @@ from parti.entities._model.saved_fields import take_lists
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.wire import ANY, Plan, pack
 from parti.entities._runtime.code import NewerStateError, ServedKind
-from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.database_errors import DatabaseUnavailableError
 from parti.entities._runtime.records import Effect, LoadedEntity, due_row, until_saved
 from parti.entities.stores import Due, EntityId, Saved, revision_of
 from parti_common.net.backoff import Backoff

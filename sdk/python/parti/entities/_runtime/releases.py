@@ -12,7 +12,8 @@ from typing import Final
 import msgspec
 
 from parti.entities._runtime.code import ServedKind
-from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.database_errors import DatabaseUnavailableError
 
 
 class RenamedError(TypeError):

@@ -9,7 +9,8 @@ from operator import itemgetter
 from typing import Final
 
 from parti.entities import _limits as limits
-from parti.entities._runtime.common import Batcher, Common
+from parti.entities._runtime.batcher import Batcher
+from parti.entities._runtime.common import Common
 from parti.entities._runtime.receipts import OVERHEAD_BYTES, ROWS
 from parti.entities.stores import Fence
 from parti.entities.stores._receipt_rows import (

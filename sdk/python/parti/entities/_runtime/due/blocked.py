@@ -9,7 +9,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 
 from parti.entities import _limits as limits
-from parti.entities._runtime.common import Common, DatabaseUnavailableError
+from parti.entities._runtime.common import Common
+from parti.entities._runtime.database_errors import DatabaseUnavailableError
 from parti.entities._runtime.records import HeldPartition
 from parti.entities.stores import Due
 
