@@ -3,11 +3,11 @@
 from typing import Any, Final
 
 from parti.entities import _limits as limits
+from parti.entities._model.storable import state_within_limit
 from parti.entities._model.values import sizes
 from parti.entities._model.values.codec import Codec
 from parti.entities._model.values.conform import Conformer
 from parti.entities._model.values.plain import pack
-from parti.entities._model.wire import state_within_limit
 
 Values = dict[str, Any]
 

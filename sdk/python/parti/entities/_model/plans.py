@@ -7,7 +7,8 @@ from parti._context.tracing import current_span_headers
 from parti._limits import HEADERS_BYTES_MAX
 from parti.entities import _limits as limits
 from parti.entities._model.activity import Turn
-from parti.entities._model.wire import Plan, entity_key, pack, within_limit
+from parti.entities._model.storable import entity_key, within_limit
+from parti.entities._model.wire import Plan, pack
 from parti_common.formats.trace_context import trace_headers
 
 
