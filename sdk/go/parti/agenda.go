@@ -159,11 +159,11 @@ func (a *agenda) apply(of entityID, done answer, trace map[string]string, now ti
 		receiver := entityID{row.Kind, row.Key}
 		row.order, row.nonce, a.rows[row.name] = a.added, rand.Text(), row
 		a.of = with(a.of, receiver, with(a.of[receiver], row, true))
-		if lane := [2]entityID{of, receiver}; row.name.tell > 0 {
-			if row.before = a.last[lane]; row.before != nil {
+		if sequence := [2]entityID{of, receiver}; row.name.tell > 0 {
+			if row.before = a.last[sequence]; row.before != nil {
 				row.before.after = row
 			}
-			a.last = with(a.last, lane, row)
+			a.last = with(a.last, sequence, row)
 		}
 		a.schedule(row)
 	}

@@ -26,7 +26,7 @@ export interface Due extends TellLine {
   /** Its place in a heap. Any other that names this row is outdated. */
   place?: Place;
   /** For a tell: its sender and receiver, and the tells between them before and after this one. */
-  lane?: string;
+  sequence?: string;
   before?: Due;
   after?: Due;
   /** Returns how many runs were missed until `nowMs`, and the time of the next one. */
@@ -43,7 +43,7 @@ export type Changes = Map<string, Due | undefined>;
 
 export class Agenda {
   readonly #rows = new Map<string, Due>();
-  /** The newest tell of each lane. */
+  /** The newest tell of each sequence. */
   readonly #last = new Map<string, Due>();
   /** The names of the rows that each entity runs. */
   readonly #names = new Map<string, Set<string>>();
@@ -84,8 +84,8 @@ export class Agenda {
     }
     for (const tell of answer.tells ?? []) {
       const name = String(this.#tells++);
-      const lane = JSON.stringify([kind, key, tell.kind, tell.key]);
-      changes.set(name, { ...tell, name, lane, atMs: nowMs, headers: trace, ...fresh() });
+      const sequence = JSON.stringify([kind, key, tell.kind, tell.key]);
+      changes.set(name, { ...tell, name, sequence, atMs: nowMs, headers: trace, ...fresh() });
     }
     return changes;
   }
@@ -97,10 +97,10 @@ export class Agenda {
       row.order = this.#saved++;
       this.#rows.set(name, row);
       this.#namesOf(row).add(name);
-      if (row.lane) {
-        row.before = this.#last.get(row.lane);
+      if (row.sequence) {
+        row.before = this.#last.get(row.sequence);
         if (row.before) row.before.after = row;
-        this.#last.set(row.lane, row);
+        this.#last.set(row.sequence, row);
       }
       this.#schedule(row);
     }
@@ -128,7 +128,7 @@ export class Agenda {
     return this.#first(this.#stops)?.atMs ?? Infinity;
   }
 
-  /** Returns whether a row still exists, and no earlier tell of its lane does. */
+  /** Returns whether a row still exists, and no earlier tell of its sequence does. */
   mayRun(row: Due): boolean {
     return this.has(row) && !(row.before && this.has(row.before));
   }

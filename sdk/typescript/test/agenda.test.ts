@@ -7,8 +7,9 @@ import { randomBelow } from "./support.js";
 /** The rules of an agenda, as a search through all rows in the order in which they were saved. */
 function search(rows: Due[], nowMs: number): [due: Due[], nextOnceMs: number] {
   const timeOf = (row: Due) => Math.max(row.atMs, row.retryAtMs);
-  const lane = (row: Due) => rows.slice(0, rows.indexOf(row)).filter((x) => x.lane === row.lane);
-  const ahead = (row: Due) => (row.lane ? lane(row) : []);
+  const sequence = (row: Due) =>
+    rows.slice(0, rows.indexOf(row)).filter((x) => x.sequence === row.sequence);
+  const ahead = (row: Due) => (row.sequence ? sequence(row) : []);
   const due = rows.filter((row) => [...ahead(row), row].every((x) => timeOf(x) <= nowMs));
   const stops = rows.filter((row) => (!row.tick || row.failures) && !ahead(row).length);
   return [due.sort((a, b) => a.atMs - b.atMs), Math.min(...stops.map(timeOf))];

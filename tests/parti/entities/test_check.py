@@ -12,7 +12,7 @@ from contextlib import closing
 import pytest
 
 from parti.entities._model.wire import pack
-from parti.entities._runtime.due.lanes import cancelled
+from parti.entities._runtime.due.tell_sequences import cancelled
 from parti.entities._runtime.records import due_row
 from parti.entities.stores._scan import PAGE_ROWS
 from parti.entities.testing import Sandbox, check_shapes

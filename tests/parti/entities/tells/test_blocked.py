@@ -49,7 +49,7 @@ async def test_the_metrics_count_blocked_senders_also_after_a_move(box, monkeypa
         (meter := EntityMeter()).counts_reported(*reports)
         return meter.blocked_senders, meter.counts["blocked_seconds"]
 
-    monkeypatch.setattr(limits, "BATCH_ITEMS_MAX", 1)  # so that each lane has its own page
+    monkeypatch.setattr(limits, "BATCH_ITEMS_MAX", 1)  # so that each sequence has its own page
     await box.move("b")
     await box.entity(Post, "b").read()
     await box.advance()

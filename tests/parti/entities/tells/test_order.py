@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from parti.entities import _limits as limits
 from parti.entities._model.wire import PLANS, pack
 from parti.entities.stores import Page
-from parti.entities.stores._lanes import PARKED_MS
+from parti.entities.stores._tell_sequences import PARKED_MS
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from parti.testing._fake import resume_at
@@ -22,9 +22,9 @@ from tests.support.waiting import until
 
 
 class Plain(MemoryStore):
-    """A store with no optional method for lanes, and pages without links."""
+    """A store with no optional method for sequences, and pages without links."""
 
-    begin = blocked_lanes = None
+    begin = blocked_sequences = None
 
     async def due(self, windows, now_ms):
         return [Page(*page) for page in await super().due(windows, now_ms)]
@@ -76,7 +76,7 @@ async def test_a_clock_that_goes_back_reorders_nothing(kind, between, monkeypatc
     async with Sandbox(Post, store=kind(), clock=lambda: now[0], partitions=1) as box:
         FAULTS["0"] = OSError()
         if between == "forgetting":
-            monkeypatch.setattr(limits, "LANES_REMEMBERED_MAX", 1)
+            monkeypatch.setattr(limits, "SEQUENCES_REMEMBERED_MAX", 1)
         for letter in numbered(3):
             await box.entity(Post, "a").send("b", letter)
             await box.entity(Post, "a").send("c", "other")
@@ -103,7 +103,7 @@ async def test_a_first_tell_that_only_its_saved_attempt_marks_wakes_the_next(
         call = pack(replace(PLANS.unpack(row.call), failures=0, attempts=0, leads=False))
         change = f"at_ms = {at_ms}, call = x'{call.hex()}'"
         await execute(url, f"UPDATE parti_due SET {change} WHERE name = '{row.name}'")
-    monkeypatch.setattr(limits, "BLOCKED_LANES_EVERY_MS", 1 << 62)  # the search would wake it
+    monkeypatch.setattr(limits, "BLOCKED_SEQUENCES_EVERY_MS", 1 << 62)  # the search would wake it
     await box.restart()
     await box.advance()
     assert await box.entity(Post, "b").read() == ["reminder", "first", "second"]
@@ -135,13 +135,13 @@ async def test_a_retry_reads_and_writes_nothing_of_its_backlog(box, store):
 
 
 @on_both
-async def test_a_lane_whose_first_tell_was_deleted_by_hand_continues(box, store, url):
+async def test_a_sequence_whose_first_tell_was_deleted_by_hand_continues(box, store, url):
     FAULTS["0"] = OSError()
     await box.entity(Post, "a").send("b", *numbered(3))
     await box.entity(Post, "c").send("d", *numbered(2))
     await box.advance()
     await execute(url, f"DELETE FROM parti_due WHERE key = 'b' AND at_ms <> {PARKED_MS}")
-    await box.advance(limits.BLOCKED_LANES_EVERY_MS / 1000)
+    await box.advance(limits.BLOCKED_SEQUENCES_EVERY_MS / 1000)
     assert [await box.entity(Post, key).read() for key in "bd"] == [["1", "2"], []]
 
 

@@ -32,7 +32,7 @@ from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.versions.recorded import Recorded
 from parti.entities._model.wire import PLANS, Plan
 from parti.entities._runtime.code import target_of
-from parti.entities._runtime.due.lanes import CANCELLED
+from parti.entities._runtime.due.tell_sequences import CANCELLED
 from parti.entities._runtime.logs import (
     DELETE_ENTRIES,
     ENTRY_KIND,

@@ -26,7 +26,7 @@ from parti.entities.stores._interface import (
     revision_of,
     revision_to_check,
 )
-from parti.entities.stores._lanes import FIRST_MS, PARKED_MS, links_of
+from parti.entities.stores._tell_sequences import FIRST_MS, PARKED_MS, links_of
 
 __all__ = ["StoreContract"]
 
@@ -173,7 +173,7 @@ class StoreContract:
         if any(numbers):
             _expect(numbers, sorted(set(numbers) - {0}))
 
-    async def test_a_link_names_the_preceding_tell_of_the_same_lane(self, store: Store) -> None:
+    async def test_a_link_names_the_preceding_tell_of_the_same_sequence(self, store: Store) -> None:
         """This applies to a store that passes on the pages of a built-in one."""
         rows = [_tell(1, 1, 9), _tell(1, 3, 5, after=1), _tell(1, 4, 5), _tell(2, 6, 5, after=2)]
         await _save_due(store, rows)
@@ -182,19 +182,19 @@ class StoreContract:
         if links := links_of(page):
             _expect([links[row.name] for row in page.rows], [rows[0].name, rows[1].name, ""])
 
-    async def test_blocked_lanes_are_listed_and_those_without_a_leader_woken(
+    async def test_blocked_sequences_are_listed_and_those_without_a_leader_woken(
         self, store: Store
     ) -> None:
-        """The optional method `blocked_lanes` returns each lane once, in pages."""
+        """The optional method `blocked_sequences` returns each sequence once, in pages."""
         optional = OptionalMethods.of(store)
-        if not optional.has("blocked_lanes"):
+        if not optional.has("blocked_sequences"):
             return
         blocked = [_tell(1, 1, 9), _tell(1, 2, PARKED_MS), _tell(1, 3, PARKED_MS)]
         leaderless = [_tell(3, 5, PARKED_MS), _tell(3, 6, PARKED_MS)]
         await _save_due(store, [*blocked, _tell(2, 4, 9), *leaderless])
         after = ""
         for heads in ([blocked[0].name], [leaderless[0].name], []):
-            _expect([row.name for row in await optional.blocked_lanes([(0, after)], 1)], heads)
+            _expect([row.name for row in await optional.blocked_sequences([(0, after)], 1)], heads)
             after = "".join(heads)
         (page,) = await store.due([Window(0, 1, 0, FIRST_MS, 10)], 5)
         _expect(page.rows, [leaderless[0]._replace(at_ms=FIRST_MS)])
@@ -220,8 +220,10 @@ def _row(key: str) -> Due:
     return Due("K", key, "n", 5, b"call", 0, 0, 0)
 
 
-def _tell(lane: int, count: int, at_ms: int, after: int = 0) -> Due:
-    return _row("a")._replace(name=f"~~{lane:016x}{1:010x}{count:012x}{after:012x}", at_ms=at_ms)
+def _tell(sequence: int, count: int, at_ms: int, after: int = 0) -> Due:
+    return _row("a")._replace(
+        name=f"~~{sequence:016x}{1:010x}{count:012x}{after:012x}", at_ms=at_ms
+    )
 
 
 async def _save_due(store: Store, rows: list[Due]) -> None:

@@ -1,7 +1,8 @@
-"""Finds the lanes whose tells are parked, for the metrics and to wake those without a leader.
+"""Finds the sequences whose tells are parked, for the metrics and to wake those without a leader.
 
-A worker of 0.14 or a statement by hand may delete a lane's first tell without waking the next. The
-search costs two index lookups per blocked lane, so it runs in the background and not in a move.
+A worker of 0.14 or a statement by hand may delete a sequence's first tell without waking the next.
+The search costs two index lookups per blocked sequence, so it runs in the background and not in a
+move.
 """
 
 import contextlib
@@ -15,11 +16,11 @@ from parti.entities._runtime.records import HeldPartition
 from parti.entities.stores import Due
 
 
-async def survey_lanes(common: Common, held: Mapping[int, HeldPartition]) -> None:
+async def survey_sequences(common: Common, held: Mapping[int, HeldPartition]) -> None:
     """Renew `HeldPartition.blocked` where it is old. The next rescan finds the woken tells."""
     now_ms = common.now_ms()
     stale = [
-        x for x in held.values() if abs(now_ms - x.surveyed_ms) >= limits.BLOCKED_LANES_EVERY_MS
+        x for x in held.values() if abs(now_ms - x.surveyed_ms) >= limits.BLOCKED_SEQUENCES_EVERY_MS
     ]
     with contextlib.suppress(DatabaseUnavailableError):  # which is logged, and the caller retries
         heads = await _heads(common, {bucket for one in stale for bucket in one.own_buckets()})
@@ -36,19 +37,19 @@ async def survey_lanes(common: Common, held: Mapping[int, HeldPartition]) -> Non
 
 
 def blocked_senders(partitions: Iterable[HeldPartition], now_ms: int) -> tuple[dict[str, int], int]:
-    """Return the blocked lanes by the receiver's kind, and the longest time behind one tell."""
+    """Return the blocked sequences by the receiver's kind, and the longest time behind one tell."""
     heads = [head for holding in partitions for head in holding.blocked.values()]
     since_ms = min((since_ms for _, since_ms in heads), default=now_ms)
     return Counter(kind for kind, _ in heads), max(0, now_ms - since_ms)
 
 
 async def _heads(common: Common, buckets: set[int]) -> dict[int, list[Due]]:
-    """Return the first tell of each blocked lane, by bucket."""
+    """Return the first tell of each blocked sequence, by bucket."""
     heads, size = defaultdict[int, list[Due]](list), limits.BATCH_ITEMS_MAX
     after = [(bucket, "") for bucket in buckets]
     while after:
         page, after = after[:size], after[size:]
-        rows = await common.ask(common.optional.blocked_lanes(page, size))
+        rows = await common.ask(common.optional.blocked_sequences(page, size))
         for row in rows:
             heads[row.bucket].append(row)
         full = (

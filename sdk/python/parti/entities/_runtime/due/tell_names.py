@@ -12,23 +12,23 @@ _NO_COUNT: Final = "0" * 12
 
 
 class TellNames:
-    """Names the tells of one worker, as `stores/_lanes.py` describes."""
+    """Names the tells of one worker, as `stores/_tell_sequences.py` describes."""
 
     def __init__(self) -> None:
         self._count = 0
-        # By lane: the sender's take, the start of its names, and the count of its last tell.
-        self._lanes: dict[str, tuple[object, str, str]] = {}
+        # By sequence: the sender's take, the start of its names, and the count of its last tell.
+        self._sequences: dict[str, tuple[object, str, str]] = {}
 
     def next(self, sender: LoadedEntity, kind: str, key: str) -> str:
         """Return the name of a sender's next tell to an entity."""
         holding, (own_kind, own_key) = sender.holding, sender.id
-        lane = xxh3_64_hexdigest(f"{own_kind}\0{own_key}\0{kind}\0{key}".encode())
-        take, start, last = self._lanes.get(lane) or (None, "", "")
+        sequence = xxh3_64_hexdigest(f"{own_kind}\0{own_key}\0{kind}\0{key}".encode())
+        take, start, last = self._sequences.get(sequence) or (None, "", "")
         if take is not holding.take:  # an earlier take may not have saved its last tell
-            start, last = f"~~{lane}{holding.serial % _SERIALS:010x}", _NO_COUNT
-            if len(self._lanes) >= limits.LANES_REMEMBERED_MAX:
-                self._lanes.clear()
+            start, last = f"~~{sequence}{holding.serial % _SERIALS:010x}", _NO_COUNT
+            if len(self._sequences) >= limits.SEQUENCES_REMEMBERED_MAX:
+                self._sequences.clear()
         self._count += 1
         count = f"{self._count:012x}"
-        self._lanes[lane] = holding.take, start, count
+        self._sequences[sequence] = holding.take, start, count
         return f"{start}{count}{last}"

@@ -1,7 +1,8 @@
 """Cancels an entity's waiting tells in batches, so that a backlog may have any size.
 
-A batch deletes from the front of a lane. If it ends inside one, its last tell stays as a postponed
-one that does nothing. So the rest waits for the next batch, or runs in order if none follows.
+A batch deletes from the front of a sequence. If it ends inside one, its last tell stays as a
+postponed one that does nothing. So the rest waits for the next batch, or runs in order if none
+follows.
 """
 
 from contextlib import aclosing
@@ -11,9 +12,9 @@ from parti.entities._model.wire import PLANS
 from parti.entities._runtime.code import RefusedError
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.erasure import stored_rows
-from parti.entities._runtime.due.lanes import CANCELLED, cancelled, rewrite
+from parti.entities._runtime.due.tell_sequences import CANCELLED, cancelled, rewrite
 from parti.entities._runtime.records import Effect
-from parti.entities.stores._lanes import lane_of
+from parti.entities.stores._tell_sequences import sequence_of
 from parti_common.formats.entity_calls import ALL_TELLS
 
 
@@ -21,7 +22,7 @@ async def cancel_batch(common: Common, effect: Effect, name: str) -> dict[str, o
     """Let an effect delete the next tells of the named one's sender; return how many, and whether
     more remain. `ALL_TELLS` selects those of all senders, and "" also the reminders.
     """
-    prefix = name if name in ("", ALL_TELLS) else lane_of(name)
+    prefix = name if name in ("", ALL_TELLS) else sequence_of(name)
     if name and not prefix:
         text = f"{name!r} is not a tell whose sender is known"
         raise RefusedError(f"{text}: cancel it with cancel-reminder, or name no tell")
@@ -29,7 +30,7 @@ async def cancel_batch(common: Common, effect: Effect, name: str) -> dict[str, o
     async with aclosing(stored_rows(common, effect.loaded, prefix)) as rows:
         async for row in rows:
             if more := len(effect.due) >= limits.CANCELLED_PER_COMMIT:
-                if last is not None and lane_of(last.name) == lane_of(row.name) != "":
+                if last is not None and sequence_of(last.name) == sequence_of(row.name) != "":
                     at_ms = common.now_ms() + limits.CANCELLED_PAUSE_MS
                     rewrite(effect, [cancelled(last, at_ms)])
                 break

@@ -1,11 +1,11 @@
-"""Keeps the tells of one sender to one receiver, a *lane*, in order.
+"""Keeps the tells of one sender to one receiver, a *tell sequence*, in order.
 
 Their names have that order. A sender's commits are ordered too, so a query that sees a tell also
-sees the earlier ones that have not run. A tell runs only if it is its lane's first.
+sees the earlier ones that have not run. A tell runs only if it is its sequence's first.
 
 Any other tell that a poll finds is *parked*: its time becomes `PARKED_MS`, where no poll looks, and
-the lane's first tell is *marked*. The commit that deletes a marked tell wakes and marks the next.
-A worker of 0.14 polls from time 0, so it runs parked tells as if they were overdue.
+the sequence's first tell is *marked*. The commit that deletes a marked tell wakes and marks the
+next. A worker of 0.14 polls from time 0, so it runs parked tells as if they were overdue.
 """
 
 import itertools
@@ -21,9 +21,9 @@ from parti.entities._runtime.due.agenda import Queue
 from parti.entities._runtime.due.stored_rows import FIRST_READ_ROWS, rows_after
 from parti.entities._runtime.records import Effect, LoadedEntity, until_saved
 from parti.entities.stores import Due
-from parti.entities.stores._lanes import FIRST_MS, PARKED_MS, lane_of
+from parti.entities.stores._tell_sequences import FIRST_MS, PARKED_MS, sequence_of
 
-CANCELLED: Final = "~cancelled"  # the method of a tell that only keeps its place in its lane
+CANCELLED: Final = "~cancelled"  # the method of a tell that only keeps its place in its sequence
 
 
 def is_marked(row: Due, plan: Plan) -> bool:
@@ -32,7 +32,7 @@ def is_marked(row: Due, plan: Plan) -> bool:
 
 
 def woken(row: Due, now_ms: int) -> Due:
-    """Return a tell as its lane's first: marked, and due unless it pauses after a failure."""
+    """Return a tell as its sequence's first: marked, and due unless it pauses after a failure."""
     plan = PLANS.unpack(row.call)
     if row.at_ms != PARKED_MS and is_marked(row, plan):
         return row
@@ -55,12 +55,12 @@ class _Ahead(NamedTuple):
     """The tells that were read behind a marked one."""
 
     rows: deque[Due]  # the one that was woken last, and those after it
-    limit: int  # of the query; it doubles while the lane keeps running
+    limit: int  # of the query; it doubles while the sequence keeps running
     edits: int  # `LoadedEntity.edits` at the query
 
 
-class Lanes:
-    """Reads an entity's lanes for one message. Its methods need the entity's lock."""
+class TellSequences:
+    """Reads an entity's sequences for one message. Its methods need the entity's lock."""
 
     __slots__ = ("_ahead", "_common", "_loaded")
 
@@ -70,11 +70,11 @@ class Lanes:
         self._ahead: dict[str, _Ahead] = {}
 
     async def hold_back(self, queue: Queue, row: Due) -> Effect | None:
-        """Return the effect that parks a lane's queued tells, or None if this one is its first."""
-        lane, has_links = lane_of(row.name), row.name in queue.before
+        """Return the effect that parks a sequence's queued tells, or None for its first tell."""
+        sequence, has_links = sequence_of(row.name), row.name in queue.before
         await until_saved(self._loaded)
-        limit = 1 if has_links else min(len(queue.rows), limits.LANE_ROWS_MAX)
-        rows = await self._read(row, lane, limit)
+        limit = 1 if has_links else min(len(queue.rows), limits.SEQUENCE_ROWS_MAX)
+        rows = await self._read(row, sequence, limit)
         if not rows or rows[0].name >= row.name:
             for earlier, later in itertools.pairwise(rows):
                 if later.name in queue.rows:
@@ -89,32 +89,34 @@ class Lanes:
         return effect
 
     def park(self, effect: Effect, queue: Queue, first: Due) -> None:
-        """Let an effect park the queued tells behind their lane's first."""
-        common, lane = self._common, lane_of(first.name)
-        self._ahead.pop(lane, None)
-        # Only `blocked_lanes` would find parked tells whose leader a worker of 0.14 has run.
-        can_park = common.optional.has("blocked_lanes")
+        """Let an effect park the queued tells behind their sequence's first."""
+        common, sequence = self._common, sequence_of(first.name)
+        self._ahead.pop(sequence, None)
+        # Only `blocked_sequences` would find parked tells whose leader a worker of 0.14 has run.
+        can_park = common.optional.has("blocked_sequences")
         at_ms = PARKED_MS if can_park else common.now_ms() + limits.PARKED_AGAIN_MS
-        later = (x for x in queue.rows.values() if x.name > first.name and x.name.startswith(lane))
+        later = (
+            x for x in queue.rows.values() if x.name > first.name and x.name.startswith(sequence)
+        )
         rewrite(effect, [row._replace(at_ms=at_ms) for row in later])
 
     async def following(self, row: Due) -> Due | None:
-        """Return the next tell as its lane's first, or None if polls find all that follow."""
-        lane, edits = lane_of(row.name), self._loaded.edits
-        ahead = self._ahead.get(lane)
+        """Return the next tell as its sequence's first, or None if polls find all that follow."""
+        sequence, edits = sequence_of(row.name), self._loaded.edits
+        ahead = self._ahead.get(sequence)
         if ahead and len(ahead.rows) > 1 and (ahead.rows[0].name, ahead.edits) == (row.name, edits):
             ahead.rows.popleft()
             return woken(ahead.rows[0], self._common.now_ms())
         await until_saved(self._loaded)
-        limit = min(2 * ahead.limit, limits.LANE_ROWS_MAX) if ahead else FIRST_READ_ROWS
+        limit = min(2 * ahead.limit, limits.SEQUENCE_ROWS_MAX) if ahead else FIRST_READ_ROWS
         rows, now_ms = await self._read(row, row.name, limit), self._common.now_ms()
         if len(rows) < limit and all(PARKED_MS < one.at_ms <= now_ms for one in rows):
             return None
-        self._ahead[lane] = _Ahead(deque(rows), limit, edits)
+        self._ahead[sequence] = _Ahead(deque(rows), limit, edits)
         return woken(rows[0], now_ms)
 
     async def _read(self, tell: Due, after: str, limit: int) -> list[Due]:
-        """Return the stored rows of a tell's lane that follow a name."""
-        lane = lane_of(tell.name)
+        """Return the stored rows of a tell's sequence that follow a name."""
+        sequence = sequence_of(tell.name)
         rows = await rows_after(self._common, self._loaded, after, limit)
-        return [row for row in rows if row.name.startswith(lane)][:limit]
+        return [row for row in rows if row.name.startswith(sequence)][:limit]
