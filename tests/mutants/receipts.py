@@ -104,7 +104,7 @@ RECEIPTS: Final = (
         "a partition that has left keeps a part of the budget for receipts",
         "parti/entities/_runtime/committer.py",
         "Committer._saved",
-        "if write.receipts and not holding.dropped:",
+        "if write.receipts and not held.dropped:",
         "if write.receipts:",
         (_ANSWERS + "a_commit_that_ends_after_its_partition_has_left_keeps_no_memory",),
     ),

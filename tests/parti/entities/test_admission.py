@@ -37,8 +37,8 @@ class Worker:
         self.calls = 0
 
     def _loaded(self, kind, partition, key):
-        name, holding = (kind, f"{partition}/{key}"), self._partitions[partition]
-        new = SimpleNamespace(id=name, holding=holding, shared_calls=0, subscriptions=0)
+        name, held = (kind, f"{partition}/{key}"), self._partitions[partition]
+        new = SimpleNamespace(id=name, held=held, shared_calls=0, subscriptions=0)
         return self._entities.setdefault(name, new)
 
     def subscribe(self, partition, key):
@@ -120,23 +120,21 @@ def test_calls_that_are_spread_over_the_partitions_get_all_places():
 
 
 def test_ended_calls_leave_nothing_counted():
-    held = HeldCredits({})
-    holding = SimpleNamespace(held_credits=0)
-    entities = [SimpleNamespace(id=("A", key), holding=holding) for key in "aabacb"]
+    in_use = HeldCredits({})
+    held = SimpleNamespace(held_credits=0)
+    entities = [SimpleNamespace(id=("A", key), held=held) for key in "aabacb"]
     for loaded in entities:
-        held.take(loaded, 0)
+        in_use.take(loaded, 0)
     for loaded in entities:
-        held.give_back(loaded)
-    assert vars(held) == vars(HeldCredits({}))
-    assert not holding.held_credits
+        in_use.give_back(loaded)
+    assert vars(in_use) == vars(HeldCredits({}))
+    assert not held.held_credits
 
 
 @pytest.mark.parametrize("obstacle", ["", "unsaved", "dropped", "ending", "unleased", "late"])
 async def test_a_read_skips_its_wait_only_if_that_would_end_immediately(obstacle):
     unsaved = SimpleNamespace(outcome=asyncio.Future) if obstacle == "unsaved" else None
-    loaded = SimpleNamespace(
-        unsaved=unsaved, holding=SimpleNamespace(dropped=obstacle == "dropped")
-    )
+    loaded = SimpleNamespace(unsaved=unsaved, held=SimpleNamespace(dropped=obstacle == "dropped"))
     message = SimpleNamespace(ending=obstacle == "ending", remaining=float(obstacle != "late"))
     request = SimpleNamespace(loaded=loaded, message=message)
     admission = Admission(None, None, lambda: obstacle != "unleased", None)

@@ -42,17 +42,17 @@ class FullScan:
         self.held = []
         self.add, self.remove = self.held.append, self.held.remove
 
-    def activate(self, holding):
+    def activate(self, held):
         pass
 
     def between_polls(self, now_ms):
-        for holding in self.held:
-            holding.agenda.between_polls()
-            holding.agenda.end_waits(now_ms)
-        return [queue for holding in self.held for queue in holding.agenda.queues.values()]
+        for held in self.held:
+            held.agenda.between_polls()
+            held.agenda.end_waits(now_ms)
+        return [queue for held in self.held for queue in held.agenda.queues.values()]
 
     def next_polls(self, now_ms, room):
-        times = {holding: holding.agenda.next_poll_ms(room) for holding in self.held}
+        times = {held: held.agenda.next_poll_ms(room) for held in self.held}
         due = sorted((one for one in times if times[one] <= now_ms), key=times.__getitem__)
         return due[: limits.BATCH_ITEMS_MAX], min(times.values(), default=math.inf)
 
@@ -81,9 +81,9 @@ class World:
         self.changed.set()
 
     async def move(self, partition):
-        if holding := self.held.pop(partition, None):
-            holding.dropped = True
-            self.timetable.remove(holding)
+        if held := self.held.pop(partition, None):
+            held.dropped = True
+            self.timetable.remove(held)
             await self.pause()
             async with self.commits:
                 self.take(partition)
@@ -91,11 +91,11 @@ class World:
     async def pause(self):
         await asyncio.sleep(self.random.choice([0, 0.001, 0.004, 0.03]))
 
-    async def commit(self, holding, due):
-        holding.agenda.changing(due)
+    async def commit(self, held, due):
+        held.agenda.changing(due)
         async with self.commits:
             await self.pause()
-            if holding.dropped:
+            if held.dropped:
                 return
             for name, row in due.items():
                 if row:
@@ -103,14 +103,14 @@ class World:
                     self.stored.append(row)
                 else:
                     self.ran.append(self.rows.pop(name))
-            holding.agenda.saved()
-            self.scheduler.saved(Effect(LoadedEntity(holding, ("K", "")), due=due))
+            held.agenda.saved()
+            self.scheduler.saved(Effect(LoadedEntity(held, ("K", "")), due=due))
 
     async def store(self, sender, key, name, after_ms):
         """Save a row in a turn of the partition `sender`, by default that of the row."""
         row = due_row(("K", key, name), now_ms() + after_ms, b"call", PARTITIONS)
-        if holding := self.held.get(row.bucket if sender is None else sender):
-            await self.commit(holding, {row[:3]: row})
+        if held := self.held.get(row.bucket if sender is None else sender):
+            await self.commit(held, {row[:3]: row})
 
     async def due(self, windows, until_ms):
         self.trace.append((until_ms, [(*x, x.filter, x.bytes_max) for x in windows]))
@@ -129,14 +129,14 @@ class World:
         call = read_call(payload)
         self.trace.append((now_ms(), key, call.hint_ms))
         await self.pause()
-        holding = self.held.get(due_row(("K", key, ""), 0, b"", PARTITIONS).bucket)
-        if holding and call.hint_ms is not None:
-            self.scheduler.expect(holding, call.hint_ms)
-        elif holding and (queue := holding.agenda.queues.get(("K", key))):
+        held = self.held.get(due_row(("K", key, ""), 0, b"", PARTITIONS).bucket)
+        if held and call.hint_ms is not None:
+            self.scheduler.expect(held, call.hint_ms)
+        elif held and (queue := held.agenda.queues.get(("K", key))):
             if self.random.random() < self.faults:
-                holding.agenda.wait(queue, now_ms())
+                held.agenda.wait(queue, now_ms())
             elif rows := [*queue.rows.values()][: self.random.randint(1, 4)]:
-                await self.commit(holding, {row[:3]: None for row in rows})
+                await self.commit(held, {row[:3]: None for row in rows})
 
     async def close(self):
         pass
@@ -185,7 +185,7 @@ def test_every_query_and_message_is_that_of_a_full_scan(seed, monkeypatch):
         if row.name.startswith("~"):
             tells[row.key].append(row.name)
     assert [names for names in tells.values() if names != sorted(names)] == []
-    assert not [holding for holding in real.held.values() if holding.agenda._changed]
+    assert not [held for held in real.held.values() if held.agenda._changed]
 
 
 @pytest.mark.parametrize(("sender", "after_ms"), [(0, 0), (None, 0), (None, 60_000)])
@@ -207,7 +207,7 @@ def test_a_tell_or_reminder_examines_no_other_partition(sender, after_ms):
         await asyncio.sleep(61)
         await world.common.close()
         (row,) = world.ran
-        partitions = {x for x, holding in world.held.items() if holding.agenda in examined}
+        partitions = {x for x, held in world.held.items() if held.agenda in examined}
         assert partitions == {row.bucket, sender} - {None}
 
     run_virtual(main())
@@ -217,8 +217,8 @@ async def test_a_reloaded_partition_is_polled_only_once(box):
     await box.entity(Log, "a").add_later("ring", 3_600)
     partitions = box.worker._calls.partitions
     former = [*partitions.held.values()]
-    for holding in former:
-        partitions.reload(holding, "a test")
+    for held in former:
+        partitions.reload(held, "a test")
     await until(lambda: len(partitions.held) == len(former))
     polled, _ = partitions.timetable.next_polls(math.inf, Room(1, 1))
     assert set(polled) == set(partitions.held.values())

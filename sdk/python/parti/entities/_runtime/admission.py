@@ -48,31 +48,31 @@ class HeldCredits:
                 f"{self._count} shared calls and subscriptions run at this worker already, "
                 f"{len(above)} of them for one key"
             )
-        held = self._by_key.get(key, 0)
-        self._by_key[key] = held + 1
+        calls = self._by_key.get(key, 0)
+        self._by_key[key] = calls + 1
         self._count += 1
-        loaded.holding.held_credits += 1
-        if held < len(above):
-            above[held] += 1
+        loaded.held.held_credits += 1
+        if calls < len(above):
+            above[calls] += 1
         else:
             above.append(1)
 
     def give_back(self, loaded: LoadedEntity) -> None:
         """Stop counting a call that has ended."""
         key, above = loaded.id[1], self._keys_above
-        held = self._by_key.pop(key) - 1
-        if held:
-            self._by_key[key] = held
+        calls = self._by_key.pop(key) - 1
+        if calls:
+            self._by_key[key] = calls
         self._count -= 1
-        loaded.holding.held_credits -= 1
-        above[held] -= 1
-        if not above[held]:
+        loaded.held.held_credits -= 1
+        above[calls] -= 1
+        if not above[calls]:
             above.pop()
 
     def _divided_in_use(self) -> int:
         """Return how many of the calls use a credit that belongs to their partition."""
         each = limits.DIVIDED_CREDITS // max(1, len(self._partitions))
-        return sum(min(holding.held_credits, each) for holding in self._partitions.values())
+        return sum(min(held.held_credits, each) for held in self._partitions.values())
 
 
 @dataclass
@@ -101,7 +101,7 @@ class Admission:
     def is_readable(self, request: Request) -> bool:
         """Return whether `until_readable` would neither wait nor raise. Asking is much cheaper."""
         loaded, message = request.loaded, request.message
-        is_blocked = loaded.unsaved is not None or loaded.holding.dropped or message.ending
+        is_blocked = loaded.unsaved is not None or loaded.held.dropped or message.ending
         return not is_blocked and self.has_lease() and message.remaining > 0
 
     async def until_readable(self, request: Request) -> None:
@@ -114,7 +114,7 @@ class Admission:
         # The message waits here to keep its place: if given back, it could be overtaken.
         while not (self.has_lease() or message.ending) and message.remaining:  # noqa: ASYNC110 - three causes
             await asyncio.sleep(limits.LEASE_PAUSE_S)
-        if message.ending or loaded.holding.dropped or not message.remaining:
+        if message.ending or loaded.held.dropped or not message.remaining:
             raise GiveBack("the call was still waiting for its entity")
 
     async def _load(self, loaded: LoadedEntity, kind: ServedKind) -> None:

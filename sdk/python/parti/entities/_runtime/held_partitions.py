@@ -62,10 +62,10 @@ class HeldPartitions:
 
     def of(self, partition: int) -> HeldPartition:
         """Return this worker's record of a partition; raise GiveBack while it does not hold it."""
-        holding = self.held.get(partition)
-        if holding is None:
+        held = self.held.get(partition)
+        if held is None:
             raise GiveBack(self._unavailable.get(partition, ""), after=limits.GIVE_BACK_S)
-        return holding
+        return held
 
     async def take(self, modulus: int, partition: int, epoch: int) -> None:
         """Take a partition; raise FencedError, or DatabaseUnavailableError after retries."""
@@ -100,20 +100,20 @@ class HeldPartitions:
         self._unavailable.pop(partition, None)
         if retaking := self._retaking.pop(partition, None):
             retaking.cancel()
-        if holding := self.held.pop(partition, None):
-            holding.dropped = True
-            self.timetable.remove(holding)
-            holding.receipts.clear()
-            self._memory.drop(holding)
+        if held := self.held.pop(partition, None):
+            held.dropped = True
+            self.timetable.remove(held)
+            held.receipts.clear()
+            self._memory.drop(held)
 
-    def reload(self, holding: HeldPartition, why: str) -> None:
+    def reload(self, held: HeldPartition, why: str) -> None:
         """Drop a partition from memory, and try to take it again in the background."""
-        if not holding.dropped:
-            partition = holding.fence.partition
+        if not held.dropped:
+            partition = held.fence.partition
             self._common.warn("reload", f"reloading partition {partition}: {why}")
             self.release(partition)
             self._unavailable[partition] = why
-            self._retaking[partition] = self._common.spawn(self._retake(holding.fence))
+            self._retaking[partition] = self._common.spawn(self._retake(held.fence))
 
     async def tidy(self) -> None:
         """Evict idle entities, verify the fences, and delete expired receipts everywhere."""
@@ -121,8 +121,8 @@ class HeldPartitions:
         self._memory.tidy()
         if self._rows is not None:
             self._rows.forget(now_ms)
-        for holding in self.held.values():
-            holding.receipts.forget(now_ms)
+        for held in self.held.values():
+            held.receipts.forget(now_ms)
         if self.held:
             with contextlib.suppress(DatabaseUnavailableError):
                 await self._verify()
@@ -130,12 +130,12 @@ class HeldPartitions:
 
     async def _verify(self) -> None:
         """Reload the partitions whose stored fence is not the one that the database confirmed."""
-        confirmed = {holding: holding.fence for holding in self.held.values()}
+        confirmed = {held: held.fence for held in self.held.values()}
         found = await self._common.ask(self._common.optional.stored_fences([*confirmed.values()]))
         stored = {fence[:2]: fence for fence in found}
-        for holding, fence in confirmed.items():
+        for held, fence in confirmed.items():
             if not _is_current(stored.get(fence[:2]), fence):
-                self.reload(holding, "the database has a later owner or has lost commits")
+                self.reload(held, "the database has a later owner or has lost commits")
 
     async def _retake(self, fence: Fence) -> None:
         """Take a partition again, and report the commits that the database has lost.

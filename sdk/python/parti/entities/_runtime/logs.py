@@ -179,7 +179,7 @@ def delete_later(effect: Effect, log: Bounds, stop: int, now_ms: int) -> None:
         start = log.first - log.first % _POSITIONS_PER_REMINDER
         name = (*loaded.id, f"~{log.key(start)}")
         plan = _deletion(log.id, start, stop, at_ms)
-        effect.due[name] = due_row(name, at_ms, plan, loaded.holding.buckets)
+        effect.due[name] = due_row(name, at_ms, plan, loaded.held.buckets)
 
 
 def _deletion(log_id: str, start: int, stop: int, at_ms: int) -> bytes:

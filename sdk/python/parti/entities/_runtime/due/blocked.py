@@ -16,29 +16,31 @@ from parti.entities._runtime.records import HeldPartition
 from parti.entities.stores import Due
 
 
-async def survey_sequences(common: Common, held: Mapping[int, HeldPartition]) -> None:
+async def survey_sequences(common: Common, partitions: Mapping[int, HeldPartition]) -> None:
     """Renew `HeldPartition.blocked` where it is old. The next rescan finds the woken tells."""
     now_ms = common.now_ms()
     stale = [
-        x for x in held.values() if abs(now_ms - x.surveyed_ms) >= limits.BLOCKED_SEQUENCES_EVERY_MS
+        x
+        for x in partitions.values()
+        if abs(now_ms - x.surveyed_ms) >= limits.BLOCKED_SEQUENCES_EVERY_MS
     ]
     with contextlib.suppress(DatabaseUnavailableError):  # which is logged, and the caller retries
         heads = await _heads(common, {bucket for one in stale for bucket in one.own_buckets()})
-        for holding in stale:
-            rows = (row for bucket in holding.own_buckets() for row in heads[bucket])
-            holding.surveyed_ms, holding.blocked = (
+        for held in stale:
+            rows = (row for bucket in held.own_buckets() for row in heads[bucket])
+            held.surveyed_ms, held.blocked = (
                 now_ms,
                 {
-                    row.name: holding.blocked.get(row.name, (row.kind, now_ms))
+                    row.name: held.blocked.get(row.name, (row.kind, now_ms))
                     for row in rows
-                    if holding.holds(row.hash_high << 32 | row.hash_low)
+                    if held.holds(row.hash_high << 32 | row.hash_low)
                 },
             )
 
 
 def blocked_senders(partitions: Iterable[HeldPartition], now_ms: int) -> tuple[dict[str, int], int]:
     """Return the blocked sequences by the receiver's kind, and the longest time behind one tell."""
-    heads = [head for holding in partitions for head in holding.blocked.values()]
+    heads = [head for held in partitions for head in held.blocked.values()]
     since_ms = min((since_ms for _, since_ms in heads), default=now_ms)
     return Counter(kind for kind, _ in heads), max(0, now_ms - since_ms)
 

@@ -46,8 +46,8 @@ async def _query(common: Common, loaded: LoadedEntity, after: str, limit: int) -
             for row in rows if common.kept_calls is None else ():
                 PLANS.unpack(row.call)
             return rows
-    bucket = due_row((*loaded.id, ""), 0, b"", loaded.holding.buckets).bucket
-    window = FilteredWindow(bucket, *loaded.holding.fence[:2], 0, _ALL_ROWS)
+    bucket = due_row((*loaded.id, ""), 0, b"", loaded.held.buckets).bucket
+    window = FilteredWindow(bucket, *loaded.held.fence[:2], 0, _ALL_ROWS)
     window.filter = EntityFilter(only=loaded.id)
     (page,) = await common.database.due([window], _ALL_TIME_MS)
     return page.rows

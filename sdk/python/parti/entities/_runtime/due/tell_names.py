@@ -21,14 +21,14 @@ class TellNames:
 
     def next(self, sender: LoadedEntity, kind: str, key: str) -> str:
         """Return the name of a sender's next tell to an entity."""
-        holding, (own_kind, own_key) = sender.holding, sender.id
+        held, (own_kind, own_key) = sender.held, sender.id
         sequence = xxh3_64_hexdigest(f"{own_kind}\0{own_key}\0{kind}\0{key}".encode())
         take, start, last = self._sequences.get(sequence) or (None, "", "")
-        if take is not holding.take:  # an earlier take may not have saved its last tell
-            start, last = f"~~{sequence}{holding.serial % _SERIALS:010x}", _NO_COUNT
+        if take is not held.take:  # an earlier take may not have saved its last tell
+            start, last = f"~~{sequence}{held.serial % _SERIALS:010x}", _NO_COUNT
             if len(self._sequences) >= limits.SEQUENCES_REMEMBERED_MAX:
                 self._sequences.clear()
         self._count += 1
         count = f"{self._count:012x}"
-        self._sequences[sequence] = holding.take, start, count
+        self._sequences[sequence] = held.take, start, count
         return f"{start}{count}{last}"

@@ -26,30 +26,30 @@ class Timetable:
         self._idle: dict[HeldPartition, _Entry] = {}
         self._sorted: list[_Entry] = []  # the values of `_idle`
 
-    def add(self, holding: HeldPartition) -> None:
-        self._active[holding] = next(self._numbers)
+    def add(self, held: HeldPartition) -> None:
+        self._active[held] = next(self._numbers)
 
-    def remove(self, holding: HeldPartition) -> None:
-        self.activate(holding)
-        del self._active[holding]
+    def remove(self, held: HeldPartition) -> None:
+        self.activate(held)
+        del self._active[held]
 
-    def activate(self, holding: HeldPartition) -> None:
+    def activate(self, held: HeldPartition) -> None:
         """Examine a partition until it is idle again. A removed partition is ignored."""
-        if entry := self._idle.pop(holding, None):
+        if entry := self._idle.pop(held, None):
             del self._sorted[bisect.bisect_left(self._sorted, entry)]
-            self._active[holding] = entry[1]
+            self._active[held] = entry[1]
 
     def between_polls(self, now_ms: int) -> list[Queue]:
         """Do the upkeep of the active partitions, and return their remaining queues."""
         queues: list[Queue] = []
-        for holding, number in [*self._active.items()]:
-            agenda = holding.agenda
+        for held, number in [*self._active.items()]:
+            agenda = held.agenda
             agenda.between_polls()
             agenda.end_waits(now_ms)
             queues += agenda.queues.values()
             if (until_ms := agenda.idle_until_ms()) > now_ms:
-                del self._active[holding]
-                entry = self._idle[holding] = (until_ms, number, holding)
+                del self._active[held]
+                entry = self._idle[held] = (until_ms, number, held)
                 bisect.insort(self._sorted, entry)
         return queues
 
@@ -59,7 +59,5 @@ class Timetable:
         if room.new_queues:
             entries += self._sorted[: bisect.bisect(self._sorted, (now_ms, math.inf)) + 1]
         entries.sort()
-        due = [
-            holding for at_ms, _, holding in entries[: limits.BATCH_ITEMS_MAX] if at_ms <= now_ms
-        ]
+        due = [held for at_ms, _, held in entries[: limits.BATCH_ITEMS_MAX] if at_ms <= now_ms]
         return due, entries[0][0] if entries else math.inf

@@ -24,11 +24,11 @@ class Subscriptions:
     @contextlib.contextmanager
     def slot(self, loaded: LoadedEntity, depth: int, *, fan_out: bool) -> Iterator[None]:
         """Count a subscription to an entity; raise BusyError above a limit."""
-        holding = loaded.holding
+        held = loaded.held
         if self._count >= limits.SUBSCRIPTIONS_MAX:
             raise BusyError(_refusal("worker", self._count, fan_out=fan_out))
-        if holding.subscriptions >= limits.SUBSCRIPTIONS_PER_PARTITION_MAX:
-            raise BusyError(_refusal("partition", holding.subscriptions, fan_out=fan_out))
+        if held.subscriptions >= limits.SUBSCRIPTIONS_PER_PARTITION_MAX:
+            raise BusyError(_refusal("partition", held.subscriptions, fan_out=fan_out))
         self._held.take(loaded, depth)
         self._add(loaded, 1)
         try:
@@ -39,7 +39,7 @@ class Subscriptions:
 
     def _add(self, loaded: LoadedEntity, count: int) -> None:
         self._count += count
-        loaded.holding.subscriptions += count
+        loaded.held.subscriptions += count
         loaded.subscriptions += count
 
 
@@ -79,7 +79,7 @@ class SavedStates:
         while (loaded.state, loaded.logs) == (
             self._state,
             self._bounds,
-        ) and not loaded.holding.dropped:
+        ) and not loaded.held.dropped:
             loaded.changed = loaded.changed or asyncio.Event()
             await loaded.changed.wait()
         state, self._bounds = loaded.state, loaded.logs
