@@ -75,6 +75,21 @@ def test_only_the_listed_modules_read_annotations_as_release_0_8() -> None:
     assert readers == rules.READERS_OF_0_8
 
 
+@pytest.mark.slow
+def test_code_in_an_applications_loop_starts_no_task_eagerly() -> None:
+    exempt = (
+        "common/parti_common/tasks.py",
+        "sdk/python/parti/_sync/loop_thread.py",  # has a loop of its own
+        "sdk/python/parti/entities/_runtime/python/tasks.py",  # is a task factory
+    )
+    code = {
+        name: text
+        for name, text in _texts(".py").items()
+        if name.startswith(("sdk/python/", "common/")) and name not in exempt
+    }
+    assert _broken(rules.eager_tasks, code) == [], "use parti_common.tasks"
+
+
 def test_the_operator_folder_is_no_package() -> None:
     # It would hide the standard library's module of the same name.
     assert not (ROOT / "operator" / "__init__.py").exists()
@@ -170,6 +185,9 @@ _BAD = {
     "no docstring": (rules.missing_docstring, "import os\n", "no module docstring"),
     "work put off": (rules.unfinished, "a\n# TO" + "DO: later\n", "2: TO" + "DO"),
     "older reading": (rules.reading_of_0_8, "a\nif AS_0_8.get(): ...\n", "2: AS_0_8"),
+    "task of a loop": (rules.eager_tasks, "run(self.loop.create_task, a())", "1: create_task"),
+    "task by its class": (rules.eager_tasks, "a: asyncio.Task\nasyncio.Task(a())", "2: Task"),
+    "imported gather": (rules.eager_tasks, "from asyncio import gather", "1: gather"),
     "machine path": (rules.machine_paths, 'open("/ro' + 'ot/x.db")', "1: /ro" + "ot/x.db"),
     "foreign host": (rules.foreign_hosts, f"see https://{_HOST}/simple", f"1: {_HOST}"),
     "host after a user": (rules.foreign_hosts, "https:/" + f"/localhost@{_HOST}", f"1: {_HOST}"),

@@ -63,6 +63,11 @@ READERS_OF_0_8 = frozenset(
 )
 _READING_OF_0_8 = re.compile(r"\b(?:AS_0_8|as_release_0_8)\b")
 
+_STARTS_TASKS = frozenset(
+    {"Task", "TaskGroup", "as_completed", "create_task", "ensure_future", "gather", "shield"}
+    | {"run_coroutine_threadsafe"}
+)
+
 
 def long_python(source: str) -> list[str]:
     """Report a module, and each of its functions, that has more statements than its limit."""
@@ -108,6 +113,21 @@ def unfinished(text: str) -> list[str]:
 def reading_of_0_8(source: str) -> list[str]:
     """Report each use of the reading of annotations of release 0.8."""
     return _matches(_READING_OF_0_8, source)
+
+
+def eager_tasks(source: str) -> list[str]:
+    """Report each use of asyncio that would start a task eagerly under an eager task factory."""
+    nodes = list(ast.walk(ast.parse(source)))
+    called = {node.func for node in nodes if isinstance(node, ast.Call)}
+    used = [
+        (node.lineno, node.attr)
+        for node in nodes
+        if isinstance(node, ast.Attribute) and (node.attr != "Task" or node in called)
+    ]
+    for node in nodes:
+        if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("asyncio"):
+            used += [(node.lineno, each.name) for each in node.names]
+    return [f"{line}: {name}" for line, name in used if name in _STARTS_TASKS]
 
 
 def machine_paths(text: str) -> list[str]:

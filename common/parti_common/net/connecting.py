@@ -17,6 +17,7 @@ from parti_common.net.addresses import join_address
 from parti_common.net.handover import is_uvloop
 from parti_common.net.lookups import look_up
 from parti_common.net.pacing import patient_timeout
+from parti_common.tasks import start_task
 
 ATTEMPT_DELAY_S: Final = 0.25
 
@@ -73,7 +74,7 @@ async def _race(
     running: set[asyncio.Task[socket.socket]] = set()
     while targets or running:
         if targets:
-            attempt = asyncio.create_task(_attempt(*targets[0], segment_bytes))
+            attempt = start_task(_attempt(*targets[0], segment_bytes))
             attempts[attempt] = targets.pop(0)
             running.add(attempt)
         done, running = await asyncio.wait(

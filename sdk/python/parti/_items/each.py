@@ -22,6 +22,7 @@ from parti._serving.owned_partition import OwnedPartition
 from parti._transport import calls as transport
 from parti._values import boottime_ms
 from parti_common.formats.items import prefix_of
+from parti_common.tasks import gather, start_task
 
 logger = logging.getLogger("parti.items")
 
@@ -67,7 +68,7 @@ class Each:
             yield
         finally:
             self._cancel_tasks()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await gather(*self._tasks, return_exceptions=True)
 
     async def run_in(self, owned: OwnedPartition) -> None:
         """Run the items of one partition."""
@@ -113,14 +114,14 @@ class Each:
         async with self._reading:
             while True:
                 try:
-                    return await asyncio.gather(*(self._kv.get(self._prefix + n) for n in names))
+                    return await gather(*(self._kv.get(self._prefix + n) for n in names))
                 except PartiError as error:
                     if not backoff.failures:
                         logger.warning("cannot read the items of %s: %s", self.job.set_name, error)
                 await asyncio.sleep(backoff.next_s())
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work, name="parti-items")
+        task = start_task(work, name="parti-items")
         self._tasks.add(task)
         task.add_done_callback(self._ended)
 

@@ -16,6 +16,7 @@ from parti._runtime.loop import as_coroutine
 from parti._transport.connection import Sidecar, decoded
 from parti._transport.reconnect import StreamKeeper
 from parti_common.garbage import drop_cancellation
+from parti_common.tasks import start_task
 from parti_proto import kv_pb2, stream_pb2
 
 
@@ -30,7 +31,7 @@ class KvLink(StreamKeeper):
         self._stale = stale
         self.pending = Pending()
         self._resume: asyncio.TimerHandle | None = None  # ends the backoff after a refusal
-        self._sweep = self.loop.create_task(as_coroutine(self._expire), name="parti-kv-sweep")
+        self._sweep = start_task(as_coroutine(self._expire), name="parti-kv-sweep", loop=self.loop)
 
     def check_open(self, queue: Sized) -> None:
         """Raise if the link is unusable or the queue is full."""

@@ -35,6 +35,7 @@ from parti._serving.owned_partition import OwnedPartition
 from parti._serving.partition_tasks import PartitionTask
 from parti._serving.preparations import Ahead, AsyncPrepare, Preparations
 from parti._values import Message, WorkerCounts
+from parti_common.tasks import start_task
 from parti_proto import app_pb2
 
 logger = logging.getLogger("parti.worker")
@@ -60,7 +61,8 @@ class Ownership:
         self.partition_tasks: list[PartitionTask] = []
         self.check_key: KeyCheck | None = None
         self.describe: Callable[[Message], str] | None = None  # names a failed message in the log
-        self.report_feeds: Callable[[Outbox], Awaitable[None]] | None = None  # runs while attached
+        # Runs while attached.
+        self.report_feeds: Callable[[Outbox], Coroutine[Any, Any, None]] | None = None
         self.unreleased: dict[int, Assignment] = {}  # the newest epoch of each partition
         self.tasks: set[asyncio.Task[None]] = set()
         self.callbacks = asyncio.Semaphore(limits.CALLBACKS_MAX)
@@ -314,7 +316,7 @@ class Assignments:
         return True
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        task = asyncio.get_running_loop().create_task(work, name="parti-worker-assignment")
+        task = start_task(work, name="parti-worker-assignment")
         self._ownership.tasks.add(task)
         task.add_done_callback(self._ownership.tasks.discard)
         task.add_done_callback(self._runners.crash.watch)

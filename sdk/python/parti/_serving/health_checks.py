@@ -19,6 +19,7 @@ from parti._arguments import check_function
 from parti._runtime.threads import start_thread
 from parti._serving.handler import is_async
 from parti._serving.outbox import Outbox
+from parti_common.tasks import shield, start_task
 from parti_common.text.passwords import without_passwords
 from parti_proto import app_pb2
 
@@ -55,7 +56,7 @@ class HealthChecks:
 
     async def report_if_wanted(self, outbox: Outbox, every_s: asyncio.Future[float]) -> None:
         """Begin to report when the sidecar has named an interval."""
-        await self.keep_reporting(outbox, await asyncio.shield(every_s))
+        await self.keep_reporting(outbox, await shield(every_s))
 
     async def keep_reporting(self, outbox: Outbox, every_s: float) -> None:
         """Run the checks and queue one report in each interval, until cancelled."""
@@ -67,7 +68,7 @@ class HealthChecks:
                 if not self._runs:
                     self._began_s = now_s()
                     for name, check in self.by_name.items():
-                        run = asyncio.create_task(_problem_of(check), name="parti-health-check")
+                        run = start_task(_problem_of(check), name="parti-health-check")
                         self._runs[name] = run
                 await asyncio.wait(self._runs.values(), timeout=every_s)
                 report = self._report(now_s() - self._began_s)

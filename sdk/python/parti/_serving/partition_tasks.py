@@ -10,6 +10,7 @@ from typing import Protocol
 
 from parti._client import Client
 from parti._serving.owned_partition import OwnedPartition
+from parti_common.tasks import start_task
 
 
 class PartitionTask(Protocol):
@@ -53,7 +54,7 @@ async def _until(event: asyncio.Event) -> AsyncIterator[None]:
         await event.wait()
         bound.reschedule(0)
 
-    watcher = asyncio.ensure_future(expire())
+    watcher = start_task(expire())
     try:
         async with bound:
             yield

@@ -18,6 +18,7 @@ from parti._transport.calls import Backoff, lasting
 from parti._transport.connection import Sidecar
 from parti_common.garbage import drop_cancellation
 from parti_common.streams.frame_stream import FrameStream
+from parti_common.tasks import start_task
 from parti_proto import stream_pb2
 
 
@@ -62,7 +63,7 @@ class StreamKeeper(ABC):
         self._thread_id = get_ident()
         self._sidecar = sidecar
         self._backoff = StreamBackoff()
-        self._task = self.loop.create_task(as_coroutine(self._run), name="parti-stream")
+        self._task = start_task(as_coroutine(self._run), name="parti-stream", loop=self.loop)
         self._task.add_done_callback(self._ended)
 
     # -- implemented by subclasses

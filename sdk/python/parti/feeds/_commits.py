@@ -17,6 +17,7 @@ from parti._kv.values import Compare, Get, Put
 from parti._limits import KV_COMPARES_MAX
 from parti.feeds import _limits as limits
 from parti_common.formats.checkpoints import Checkpoint, Slot, checkpoint_of
+from parti_common.tasks import gather
 
 logger = logging.getLogger("parti.feeds")
 
@@ -104,7 +105,7 @@ class Commits:
             self._urgent.clear()
             self._writing, self._due = self._due, set()
             batches = list(_batches(self._writing))
-            await asyncio.gather(*map(self._write, batches))
+            await gather(*map(self._write, batches))
             self._writing = set()
             self._round_over.set()
             self._round_over.clear()

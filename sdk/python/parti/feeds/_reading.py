@@ -29,6 +29,7 @@ from parti.feeds._start import position_in_database
 from parti.feeds._strays import keep_counting
 from parti.feeds._window import Window
 from parti_common.formats.checkpoints import Checkpoint, Slot
+from parti_common.tasks import start_task
 from parti_common.untraced import in_untraced_task
 
 logger = logging.getLogger("parti.feeds")
@@ -428,7 +429,7 @@ class Reading:
         self._changed()
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = self._context.copy().run(asyncio.create_task, work, name="parti-feed")
+        task = self._context.copy().run(start_task, work, name="parti-feed")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(self._owned.runners.crash.watch)

@@ -32,6 +32,7 @@ from parti.feeds._retries import FailureLog, describe
 from parti.feeds._source import Source, SourceError
 from parti.feeds._start import first_checkpoint, store_error
 from parti_common.formats.checkpoints import Slot
+from parti_common.tasks import gather, start_task
 from parti_common.untraced import in_untraced_task
 
 logger = logging.getLogger("parti.feeds")
@@ -43,7 +44,7 @@ class _Connection:
     def __init__(self, source: Source, on_open: Callable[[Source], None]) -> None:
         self.tried = asyncio.Event()
         self.failure = ""  # why the source is not open yet
-        self.opening = asyncio.get_running_loop().create_task(self._open(), name="parti-feed-open")
+        self.opening = start_task(self._open(), name="parti-feed-open")
         self._source = source
         self._on_open = on_open
         self._refusal = ""
@@ -151,7 +152,7 @@ class Feeds:
             for connection in connections.values():
                 await connection.tried.wait()
                 connection.check(count)
-            self._committing = asyncio.create_task(commits.run(), name="parti-feed-commits")
+            self._committing = start_task(commits.run(), name="parti-feed-commits")
             stack.push_async_callback(tasks.end, [self._committing])
             yield
 
@@ -187,17 +188,17 @@ class Feeds:
     async def run_in(self, owned: OwnedPartition) -> None:
         assert self._committing is not None
         followers = [_Follower(shared, connection, owned) for shared, connection in self._open]
-        running = [asyncio.create_task(one.run(), name="parti-feed") for one in followers]
+        running = [start_task(one.run(), name="parti-feed") for one in followers]
         self._share += 1 / owned.lineage.partitions
         try:
             watched = [*running, self._committing]
             ended, _ = await asyncio.wait(watched, return_when=asyncio.FIRST_COMPLETED)
             # These tasks finish only by raising, so re-raise the error of the one that ended.
-            await asyncio.gather(*ended)
+            await gather(*ended)
         finally:
             self._share -= 1 / owned.lineage.partitions
             await tasks.end(running)
-            await asyncio.gather(*(one.reading.close() for one in followers if one.reading))
+            await gather(*(one.reading.close() for one in followers if one.reading))
 
 
 class _Follower:

@@ -24,6 +24,7 @@ from parti.nats._consumer import is_marker
 from parti.nats._durable import ACK_WAIT_S, Durable, Position
 from parti.nats._server import ANSWER_S, ApiError, Server, shared_server
 from parti_common.net.backoff import LOCAL_RETRY, Backoff, Schedule
+from parti_common.tasks import shield, start_task
 
 _PULL_S: Final = 5  # a frozen process attracts records for this long
 _GIVE_BACK_S: Final = 2.0
@@ -95,10 +96,10 @@ class _Reader:
 
     async def run(self) -> None:
         """Run records until cancelled. In a move, wait for the running one."""
-        reading = asyncio.create_task(self._read_with_retries(), name="parti-consume")
-        keeping = asyncio.create_task(self._keep_alive(reading), name="parti-keep-alive")
+        reading = start_task(self._read_with_retries(), name="parti-consume")
+        keeping = start_task(self._keep_alive(reading), name="parti-keep-alive")
         try:
-            await asyncio.shield(reading)
+            await shield(reading)
         finally:
             self._stopping = True
             with self._job.finishing(self._item):

@@ -37,6 +37,7 @@ from parti.testing._streams import (
 )
 from parti.testing._warm import MEMORY_BYTES_MAX, FakeMemories
 from parti_common.formats import chains
+from parti_common.tasks import start_task
 from parti_proto import app_pb2, errors_pb2
 from parti_sidecar.embedding import Epoch, PartitionId, Splits, Wire, add_lineage, split_problem
 
@@ -140,7 +141,7 @@ class FakeSidecar:
     async def __aenter__(self) -> Self:
         """Start on a free loopback port."""
         await self._server.start()
-        self._sweeper = asyncio.get_running_loop().create_task(self._sweep_for_ever())
+        self._sweeper = start_task(self._sweep_for_ever())
         return self
 
     async def __aexit__(

@@ -9,6 +9,7 @@ from typing import Final
 from parti._runtime.waiting import EXPIRED, Expiry, ShedError, give_up_ms, left_ms, timeout_of
 from parti._values import Message, boottime_ms
 from parti_common.overload import REFUSAL, Backlog
+from parti_common.tasks import shield
 
 _NO_DEADLINE: Final = Message(0, 0)
 _SAVING_SHARE_MAX: Final = 0.5  # of the newest call's remaining time
@@ -45,7 +46,7 @@ class TurnLock:
         refusal = self._waiters.add(message)
         while despite_cancellation and not refusal.done():
             with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.shield(refusal)
+                await shield(refusal)
         try:
             why = await refusal
         except asyncio.CancelledError:

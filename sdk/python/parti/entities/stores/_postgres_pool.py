@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from parti.entities.stores._postgres_session import Session, is_harmless
 from parti_common.net.backoff import Backoff, Schedule
+from parti_common.tasks import gather, start_task
 from parti_common.untraced import untraced
 
 logger = logging.getLogger("parti.entities")
@@ -77,7 +78,7 @@ class Pool:
         tasks = [task for task in (self._opening, self._checking) if task and not task.done()]
         for task in tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await gather(*tasks, return_exceptions=True)
         for call, session in self._running.items():
             if call.result.done():
                 session.connection.terminate()
@@ -210,7 +211,7 @@ class Pool:
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a task in an empty, untraced context, because it serves other callers too."""
-        task = untraced(Context()).run(asyncio.create_task, work, name="parti-postgres")
+        task = untraced(Context()).run(start_task, work, name="parti-postgres")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task

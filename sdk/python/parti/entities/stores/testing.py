@@ -11,7 +11,6 @@ coroutines, so pytest needs a plugin that runs them, such as pytest-asyncio in i
             await store.close()
 """
 
-import asyncio
 from typing import Final
 
 from parti.entities.stores._interface import (
@@ -27,6 +26,7 @@ from parti.entities.stores._interface import (
     revision_to_check,
 )
 from parti.entities.stores._tell_sequences import FIRST_MS, PARKED_MS, links_of
+from parti_common.tasks import gather
 
 __all__ = ["StoreContract"]
 
@@ -82,7 +82,7 @@ class StoreContract:
         """The comparison of the token and the write are one atomic step."""
         fence = Fence(1, 0, 1, 100)
         await store.take("c", [fence])
-        await asyncio.gather(*(store.commit([_write(fence, key)]) for key in "abcd"))
+        await gather(*(store.commit([_write(fence, key)]) for key in "abcd"))
         _expect(len(await store.keys("K")), 1)
 
     async def test_a_descendant_fences_its_ancestors_and_no_other_partition(
