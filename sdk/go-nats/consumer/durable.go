@@ -45,7 +45,7 @@ type durable struct {
 	config    jetstream.ConsumerConfig
 	done      position // all records up to here are done
 	unordered uint64   // up to this sequence, another program has left several records unacknowledged
-	passed    uint64   // since open, the broker has shown that it is beyond this sequence
+	passed    uint64   // the last sequence that the broker reported as acknowledged, or delivered
 	warnedAt  position
 }
 

@@ -202,9 +202,10 @@ func recordsOf(v reflect.Value, data json.RawMessage) (records []*record) {
 	return records
 }
 
-// withUnknown returns the JSON of *pointer with the unknown fields of its structs. Before has the
-// structs of the loaded state if that had unknown fields. It returns a *replacedError if those would
-// be lost. With appends, the turn may have moved a struct to a log.
+// withUnknown adds the unknown fields of the structs in *pointer to its JSON, data. It returns a
+// *replacedError if the turn would lose such fields. The argument before lists the structs of the
+// loaded state, or is nil if they had no unknown fields. The argument appends is true if the turn
+// appended to a log, which may have taken a struct out of the state.
 func withUnknown(pointer any, data json.RawMessage, before []*record, appends bool) (json.RawMessage, error) {
 	v := reflect.ValueOf(pointer).Elem()
 	if before == nil && !(mayHaveExtra(v.Type()) && hasExtra(v)) {
@@ -245,8 +246,9 @@ func (e *replacedError) Error() string {
 	return fmt.Sprintf(format, what, e.field, slices.Min(slices.Collect(maps.Keys(e.unknown))), remedy)
 }
 
-// replaced returns a struct whose unknown fields have left the state while a struct of its type may
-// be its successor, or nil.
+// replaced returns a loaded struct whose unknown fields the turn would lose, or nil. They count as
+// lost if the struct is gone and the turn may have copied it to a new struct of its type or to a log.
+// A struct that was only deleted loses nothing.
 func replaced(before, after []*record, appends bool) *record {
 	type group struct {
 		reflect.Type

@@ -30,7 +30,7 @@ class Table(NamedTuple):
 
     @property
     def draft(self) -> str:
-        """Its name during the fill. It is unique, so no command fills the draft of another."""
+        """Return the table's name during its fill, which is unique to one command."""
         return draft_prefix(self.name) + self.id.removeprefix(ID_PREFIX)
 
     @property
