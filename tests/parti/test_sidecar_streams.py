@@ -296,13 +296,3 @@ async def test_a_server_that_lacks_the_sidecars_methods_is_refused() -> None:
             await client.ready(5)
         assert caught.value.reason is Reason.PROTOCOL_VERSION
     await server.stop(None)
-
-
-async def test_a_sidecar_without_streamed_replies_is_too_old(monkeypatch) -> None:
-    welcome = app_pb2.ResultFrame(welcome=WELCOME)
-    welcome.welcome.ClearField("streams_max")
-    old = _says(frame(ACCEPTED, welcome.SerializeToString()))
-    async with _sidecar(monkeypatch, old), parti.Client("x:1") as client:
-        with pytest.raises(NotExecuted, match=r"to parti 0\.14 first") as caught:
-            await client.ready(5)
-        assert caught.value.reason is Reason.PROTOCOL_VERSION

@@ -341,7 +341,6 @@ func TestARefusedReadAChangedEntryAndAMissingTurnIDFailTheirCall(t *testing.T) {
 	for _, each := range [][4]string{
 		{"page", `{"Limit":1}`, "late", "Journal.lines: it was dropped"},
 		{"page", `{"Limit":1}`, "valid", "Journal.lines[0] is null"},
-		{"steps", `[{"Do":"fail"}]`, "valid", "no turn id"},
 	} {
 		const format = `{"kind":"Journal","method":%q,"args":[%s],"timeout_ms":60000,"logs":{"lines":{"end":1}},"read":"%s/read?token=%s"}`
 		body, response := fmt.Sprintf(format, each[0], each[1], host.URL, each[2]), httptest.NewRecorder()

@@ -71,10 +71,6 @@ func TestStateFromAnotherLanguageIsKeptOrRefusedByName(t *testing.T) {
 	contains(t, post(line(1, "counts", "[]", `{"count":3,"kept":{"new":0}}`, 600_000)), `"ok":3`)
 }
 
-func TestAnErasureFailsUnderAHostThatCannotErase(t *testing.T) {
-	contains(t, post(line(1, "forget", "[]", "null", 600_000)), `"failed"`, "cannot erase")
-}
-
 func TestTheBuiltInTurnOfAConversionOnlyUpgradesTheState(t *testing.T) {
 	type distance struct{ Metres int }
 	upgrade := func(saved json.RawMessage, _ int) (distance, error) {

@@ -57,13 +57,6 @@ test("lines that compute are answered as they end, and none starts after a hang-
   assert.equal(ran, 3);
 });
 
-test("an erasure fails under a host that cannot erase", async (t) => {
-  captureLog(t);
-  const Erased = entity("Gate", { state: {}, turns: { forget: (c) => c.eraseEntity() } });
-  const response = await post(await listen(t, handler(Erased)), line(1, "forget"));
-  assert.match(await response.text(), /"failed":".*cannot erase/);
-});
-
 test("a turn that ignores its timeout saves nothing", async (t) => {
   const log = captureLog(t);
   const response = await post(

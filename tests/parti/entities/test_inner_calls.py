@@ -96,23 +96,13 @@ async def test_a_shared_method_may_reuse_an_id_and_writes_nothing(box: Sandbox):
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize(
-    ("all_updated", "name", "encode", "runs"),
-    [
-        (True, "chosen", json.dumps, False),
-        (False, "chosen", json.dumps, True),
-        (True, f"{'a' * 32}-2", json.dumps, True),  # its run began before the level rose
-        (False, "~shared-a-1", json.dumps, False),  # its host has seen the level first
-        (True, "a" * 32, pack, True),  # from a Python worker of 0.14
-    ],
-)
-async def test_a_receiver_refuses_all_turns_of_a_run_or_none(box, all_updated, name, encode, runs):
-    assert box.worker._attachment.shared_calls_only
-    box.worker._attachment.shared_calls_only = all_updated
+@pytest.mark.parametrize("name", ["", "chosen", f"{'a' * 32}-2"])
+@pytest.mark.parametrize("encode", [json.dumps, pack])
+async def test_a_receiver_refuses_a_turn_that_has_a_depth(box, name, encode):
     call = encode({"call": "Account.add", "args": [1], "id": name, "depth": 1})
     reply = await box.client.send(key="b", payload=call)
-    assert (b"is a turn" not in reply.payload) == runs
-    assert await box.entity(Account, "b").read() == [1] * runs
+    assert b"is a turn" in reply.payload
+    assert await box.entity(Account, "b").read() == []
 
 
 @pytest.mark.slow_cases

@@ -53,9 +53,7 @@ def lease_until(until_ms: int | None) -> app_pb2.Lease:
     now_ms = boottime_ms()
     if until_ms is None:
         until_ms = now_ms + LEASE_FOR_EVER_MS
-    return app_pb2.Lease(
-        until_boottime_ms=max(0, until_ms), written_boottime_ms=now_ms, shared_calls_only=True
-    )
+    return app_pb2.Lease(until_boottime_ms=max(0, until_ms), written_boottime_ms=now_ms)
 
 
 class FakeLoad:

@@ -82,12 +82,12 @@ async def test_sqlite_does_not_read_a_whole_backlog_for_one_entity(store):
 
 @on_postgres
 async def test_the_routines_of_0_9_are_replaced_by_ones_that_read_no_whole_backlog(store, url):
-    async def rows_read(key):
+    async def rows_read(key, routine="parti_due_linked"):
         link = await asyncpg.connect(url)
         try:
-            poll = "parti_due_rows(current_schema, '{0}', '{1}', '{0}', '{0}', '{256}', $1, $2, $3)"
+            poll = "(current_schema, '{0}', '{1}', '{0}', '{0}', '{256}', $1, $2, $3)"
             await link.execute("BEGIN")
-            assert await link.fetch(f"SELECT {poll}", [f"1:K{key}"], [], NOW_MS)
+            assert await link.fetch(f"SELECT {routine}{poll}", [f"1:K{key}"], [], NOW_MS)
             return await link.fetchval(
                 "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables"
                 " WHERE relid = 'parti_due'::regclass"
@@ -97,7 +97,7 @@ async def test_the_routines_of_0_9_are_replaced_by_ones_that_read_no_whole_backl
 
     await save(store, backlog())
     await install_routines_of_0_9(url)
-    assert await rows_read("few") > 20_000
+    assert await rows_read("few", "parti_due_rows") > 20_000
     await store.close()
     await store.keys("K")
     assert await rows_read("few") < 50

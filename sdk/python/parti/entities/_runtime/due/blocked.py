@@ -1,8 +1,7 @@
 """Finds the sequences whose tells are parked, for the metrics and to wake those without a leader.
 
-A worker of 0.14 or a statement by hand may delete a sequence's first tell without waking the next.
-The search costs two index lookups per blocked sequence, so it runs in the background and not in a
-move.
+A statement by hand may delete a sequence's first tell without waking the next. The search costs
+two index lookups per blocked sequence, so it runs in the background and not in a move.
 """
 
 import contextlib

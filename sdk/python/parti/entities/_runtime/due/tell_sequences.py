@@ -5,7 +5,7 @@ sees the earlier ones that have not run. A tell runs only if it is its sequence'
 
 Any other tell that a poll finds is *parked*: its time becomes `PARKED_MS`, where no poll looks, and
 the sequence's first tell is *marked*. The commit that deletes a marked tell wakes and marks the
-next. A worker of 0.14 polls from time 0, so it runs parked tells as if they were overdue.
+next.
 """
 
 import itertools
@@ -27,7 +27,7 @@ CANCELLED: Final = "~cancelled"  # the method of a tell that only keeps its plac
 
 
 def is_marked(row: Due, plan: Plan) -> bool:
-    """Return whether parked tells may follow this one. A worker of 0.14 drops `leads`."""
+    """Return whether parked tells may follow this one. Older stored rows lack `leads`."""
     return bool(plan.leads or plan.failures or plan.attempts) or row.at_ms <= FIRST_MS
 
 
@@ -92,7 +92,7 @@ class TellSequences:
         """Let an effect park the queued tells behind their sequence's first."""
         common, sequence = self._common, sequence_of(first.name)
         self._ahead.pop(sequence, None)
-        # Only `blocked_sequences` would find parked tells whose leader a worker of 0.14 has run.
+        # Only `blocked_sequences` would find parked tells whose leader was deleted by hand.
         can_park = common.optional.has("blocked_sequences")
         at_ms = PARKED_MS if can_park else common.now_ms() + limits.PARKED_AGAIN_MS
         later = (
