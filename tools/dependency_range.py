@@ -1,8 +1,8 @@
-"""Install parti with the oldest and with the newest packages that it allows, and try each.
+"""Install parti with the newest packages that it allows, and try it.
 
-`make dependencies` runs this. Each set gets an environment of its own, which is removed afterwards;
-in it a local cluster starts, a message reaches an application and the store keeps a value, or every
-module of the operator is imported. Warnings are errors there, as they announce future breaks.
+`make dependencies` runs this. In one temporary environment, a local cluster starts, a message
+reaches an application and the store keeps a value. In another, every module of the operator is
+imported. Warnings are errors there, as they announce future breaks.
 
 The operator is tried apart, since its packages ask for newer ones of the others.
 """
@@ -11,11 +11,9 @@ import os
 import subprocess
 import sys
 import tempfile
-from itertools import product
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-AGES = {"oldest": "lowest-direct", "newest": "highest"}
 TIMEOUT_S = 600
 CLIENTS = ("nats", "redis", "kafka", "postgres")  # modules of the SDK import these extras
 # The SDK imports its modules for gevent only in a program that has loaded gevent itself.
@@ -57,11 +55,11 @@ class Environment:
         self.folder = folder
         self._programs = folder / "venv" / "bin"
 
-    def install(self, wheel: Path, extras: tuple[str, ...], resolution: str) -> None:
+    def install(self, wheel: Path, extras: tuple[str, ...]) -> None:
         """Install the dependencies that `pyproject.toml` names, then parti itself."""
         self._uv("venv", "--python", sys.executable, str(self.folder / "venv"))
         named = ("-r", str(ROOT / "pyproject.toml"), *(f"--extra={extra}" for extra in extras))
-        self._uv("pip", "install", "--only-binary", ":all:", "--resolution", resolution, *named)
+        self._uv("pip", "install", "--only-binary", ":all:", *named)
         self._uv("pip", "install", "--no-deps", str(wheel))
         self._uv("pip", "install", "gevent")
         self._uv("pip", "check")
@@ -117,18 +115,18 @@ def try_operator(environment: Environment) -> None:
 
 
 def main() -> None:
-    """Try each extra with the oldest and the newest packages, and print their versions."""
+    """Try each extra with the newest packages, and print their versions."""
     trials = {("sidecar", *CLIENTS): try_sidecar, ("operator",): try_operator}
     with tempfile.TemporaryDirectory() as scratch:
         build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", scratch]
         subprocess.run(build, cwd=ROOT, check=True, timeout=TIMEOUT_S, capture_output=True)
         (wheel,) = Path(scratch).glob("*.whl")
-        for (age, resolution), (extras, trial) in product(AGES.items(), trials.items()):
-            environment = Environment(Path(scratch) / f"{age}-{extras[0]}")
-            environment.install(wheel, extras, resolution)
+        for extras, trial in trials.items():
+            environment = Environment(Path(scratch) / extras[0])
+            environment.install(wheel, extras)
             trial(environment)
             versions = " ".join(environment.run("python", "-c", VERSIONS, *extras).split())
-            sys.stdout.write(f"{extras[0]} works with the {age} packages: {versions}\n")
+            sys.stdout.write(f"{extras[0]} works with the newest packages: {versions}\n")
 
 
 if __name__ == "__main__":

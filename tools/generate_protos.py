@@ -1,13 +1,12 @@
 """Generate `proto/parti_proto` from `proto/parti/v1/*.proto`.
 
-`make proto` rewrites the folder, with the generator of the oldest allowed grpcio. `--check`
-compares instead and exits 1 on a difference (the drift test runs it).
+`make proto` rewrites the folder. `--check` compares instead and exits 1 on a difference.
 """
 
 import re
 import sys
 import tempfile
-from importlib import metadata, resources
+from importlib import resources
 from pathlib import Path
 
 from grpc_tools import protoc
@@ -15,10 +14,6 @@ from grpc_tools import protoc
 ROOT = Path(__file__).resolve().parent.parent
 SOURCES = ROOT / "proto"
 TARGET = ROOT / "proto" / "parti_proto"
-_VERSION = re.compile(
-    r"(?<=Protobuf Python Version: ).*|(?<=GRPC_GENERATED_VERSION = ).*"
-    r"|(?<=Domain\.PUBLIC,\n)(?: +\d+,\n)+"
-)
 INIT = (
     '"""Code generated from `proto/parti/v1/*.proto` by `tools/generate_protos.py`. '
     'Do not edit."""\n'
@@ -59,20 +54,12 @@ def differences(fresh: Path) -> list[str]:
         for name in names
         if not (fresh / name).exists()
         or not (TARGET / name).exists()
-        or _without_versions(fresh / name) != _without_versions(TARGET / name)
+        or (fresh / name).read_text() != (TARGET / name).read_text()
     )
-
-
-def _without_versions(path: Path) -> str:
-    """Return a file's text without the generator's version, which a separate test checks."""
-    return _VERSION.sub("", path.read_text())
 
 
 def main() -> None:
     if "--check" not in sys.argv[1:]:
-        version = metadata.version("grpcio-tools")
-        if f'"grpcio>={version},' not in (ROOT / "pyproject.toml").read_text():
-            raise SystemExit(f"grpcio-tools {version} is not the oldest allowed; run: make proto")
         generate(TARGET)
         return
     with tempfile.TemporaryDirectory() as scratch:

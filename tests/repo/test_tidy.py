@@ -216,7 +216,6 @@ _GOOD = {
     "empty module": (rules.missing_docstring, ""),
     "relative path": (rules.machine_paths, "../shared/tmp/x and docs/work/y and a/home/b"),
     "own machine": (rules.foreign_hosts, "http://127.0.0.1:5103/metrics and http://{host}/x"),
-    "pin for newer Pythons": (rules.unpinned, f"a==2 ; python_version >= '3.15'{_HASH}\n"),
     "pins": (rules.unpinned, f"click==8.1{_HASH}{_HASH}\ntypes-PyYAML==6.0.12.2026{_HASH}\n\n"),
 }
 

@@ -26,10 +26,7 @@ _LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^()\s]+)\)")
 _HEADING = re.compile(r"^#{1,6} +(.+?) *$", re.MULTILINE)
 _FENCE = re.compile(r"^```.*?^```$", re.MULTILINE | re.DOTALL)
 _REQUIREMENT = re.compile(r"([A-Za-z0-9][\w.-]*?)\s*(?:[<>=!~;\[].*)?$")
-_PIN = re.compile(
-    r"[A-Za-z0-9][\w.-]*==[\w.+!-]+( ; python_version (<|>=) '3\.\d+')?"
-    r"( --hash=sha256:[0-9a-f]{64})+"
-)
+_PIN = re.compile(r"[A-Za-z0-9][\w.-]*==[\w.+!-]+( --hash=sha256:[0-9a-f]{64})+")
 _MAKE_TARGET = re.compile(r"\bmake ([a-z][a-z-]*)")
 _MAKE_RULE = re.compile(r"^([a-z][a-z-]*):", re.MULTILINE)
 

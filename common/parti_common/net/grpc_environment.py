@@ -5,19 +5,20 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-# With these experiments off, the thread that waits for completions also polls. That saves one
+# With this experiment off, the thread that waits for completions also polls. That saves one
 # thread switch per frame, a fifth of a single message's latency. gRPC logs an error for an
-# experiment that it has removed, so each is listed with the newest version known to have it.
-_EXPERIMENTS: Final = {"event_engine_client": (1, 86), "event_engine_listener": (1, 85)}
+# experiment that it has removed, so it is named only up to the newest version known to have it.
+_EXPERIMENT: Final = "event_engine_client"
+_NEWEST_WITH_EXPERIMENT: Final = (1, 86)
 
 
 def grpc_environment() -> dict[str, str]:
     """Return the environment variables for the installed gRPC version."""
     version = _installed_version()
-    off = (f"-{name}" for name, newest in _EXPERIMENTS.items() if version and version <= newest)
+    has_experiment = version is not None and version <= _NEWEST_WITH_EXPERIMENT
     return {
         "GRPC_VERBOSITY": "NONE",  # parti's errors and logs report what matters
-        "GRPC_EXPERIMENTS": ",".join(off),
+        "GRPC_EXPERIMENTS": f"-{_EXPERIMENT}" if has_experiment else "",
         # The system's resolver, as for all other connections. gRPC's own merges the lines of
         # /etc/hosts that share an alias, and so finds other members under a member's name.
         # It blocks gRPC's threads, so names that may hang go through `resolve_target` first.

@@ -13,7 +13,6 @@ from parti_common.net.grpc_environment import grpc_environment
 @pytest.mark.parametrize(
     ("version", "experiments"),
     [
-        ("1.85.5", "-event_engine_client,-event_engine_listener"),
         ("1.86.0rc1", "-event_engine_client"),
         ("1.100.0", ""),
         ("unknown", ""),
