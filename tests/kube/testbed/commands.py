@@ -4,10 +4,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import IO, ClassVar
 
 COMMAND_DEADLINE_S = 60.0
+PATIENT_MAX_S = 3 * 3600.0
 POLL_S = 0.25
 TAIL_CHARACTERS = 2000
 
@@ -40,30 +42,64 @@ def run(
     given: str | None = None,
     environment: Mapping[str, str] | None = None,
     folder: Path | None = None,
+    patient: bool = False,
 ) -> str:
-    """Run a program and return its stdout. Raises TestbedError with its output if it fails."""
+    """Run a program and return its stdout. Raises TestbedError with its output if it fails.
+
+    With `patient`, the deadline starts again as long as the program has used CPU time meanwhile,
+    up to `PATIENT_MAX_S`. A build is then ended because it hangs, not because the machine is slow.
+    """
     words = [str(argument) for argument in arguments]
     try:
-        done = subprocess.run(
+        process = subprocess.Popen(
             words,
-            capture_output=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
             # stdin is the given text, a file or /dev/null, but never our terminal.
-            input=None if given is None else given.encode(),
-            stdin=None if given is not None else stdin or subprocess.DEVNULL,
-            timeout=deadline_s,
+            stdin=subprocess.PIPE if given is not None else stdin or subprocess.DEVNULL,
             env=environment,
             cwd=folder,
-            check=False,
         )
     except OSError as error:
         raise TestbedError(f"`{words[0]}` cannot be run: {error}") from None
-    except subprocess.TimeoutExpired as error:
-        output = _end(error.stderr or error.stdout)
-        raise TestbedError(f"`{' '.join(words)}` took over {deadline_s:.0f} s:\n{output}") from None
-    if done.returncode:
-        output = _end(done.stderr or done.stdout)
-        raise TestbedError(f"`{' '.join(words)}` ended with {done.returncode}:\n{output}")
-    return done.stdout.decode(errors="replace")
+    with process:
+        try:
+            stdout, stderr = _communicate(process, given, deadline_s, patient=patient)
+        finally:
+            process.kill()
+    if process.returncode:
+        output = _end(stderr or stdout)
+        raise TestbedError(f"`{' '.join(words)}` ended with {process.returncode}:\n{output}")
+    return stdout.decode(errors="replace")
+
+
+def _communicate(
+    process: subprocess.Popen[bytes], given: str | None, deadline_s: float, *, patient: bool
+) -> tuple[bytes, bytes]:
+    data, waited_s, used = None if given is None else given.encode(), 0.0, {}
+    while True:
+        try:
+            return process.communicate(data, deadline_s)
+        except subprocess.TimeoutExpired as error:
+            data, waited_s = None, waited_s + deadline_s
+            before, used = used, _cpu_ticks(process.pid) if patient else {}
+            if used == before or waited_s >= PATIENT_MAX_S:
+                command, output = " ".join(process.args), _end(error.stderr or error.stdout)
+                raise TestbedError(f"`{command}` took over {waited_s:.0f} s:\n{output}") from None
+
+
+def _cpu_ticks(pid: int) -> dict[int, list[str]]:
+    """Return the CPU times of a process and of each of its descendants."""
+    children, times = {}, {}
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):  # the process has ended
+            fields = path.read_text(errors="replace").rpartition(")")[2].split()
+            children.setdefault(int(fields[1]), []).append(int(path.parent.name))
+            times[int(path.parent.name)] = fields[11:15]
+    family = [pid]
+    for each in family:
+        family.extend(children.get(each, ()))
+    return {each: times[each] for each in family if each in times}
 
 
 def _end(output: bytes | None) -> str:

@@ -18,7 +18,7 @@ def create(packages: Sequence[str], prefix: Path, *more: str) -> None:
     shutil.rmtree(prefix, ignore_errors=True)
     options = ["--yes", "--quiet", "--override-channels", "--channel=conda-forge", *more]
     command = [micromamba, "create", *options, f"--prefix={prefix}", *packages]
-    run(command, deadline_s=INSTALL_DEADLINE_S)
+    run(command, deadline_s=INSTALL_DEADLINE_S, patient=True)
 
 
 def install(packages: Sequence[str], programs: Iterable[str], folder: Path) -> None:

@@ -136,7 +136,12 @@ def apt_get(*arguments: str, wait_s: float = LOCK_DEADLINE_S, poll_s: float = LO
     announced = False
     while True:
         try:
-            run(["apt-get", *arguments], environment=quiet, deadline_s=INSTALL_DEADLINE_S)
+            run(
+                ["apt-get", *arguments],
+                environment=quiet,
+                deadline_s=INSTALL_DEADLINE_S,
+                patient=True,
+            )
         except TestbedError as error:
             if not _LOCKED.search(str(error)) or time.monotonic() > end:
                 raise

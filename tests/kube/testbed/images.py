@@ -74,7 +74,7 @@ def import_archive(nodes: Sequence[Machine], archive: Path) -> None:
         # Use stdin, because the archive may be under /var, which the node cannot see.
         command = inside(node, "ctr", "-n", "k8s.io", "images", "import", "-")
         with archive.open("rb") as data:
-            run(command, stdin=data, deadline_s=IMPORT_DEADLINE_S)
+            run(command, stdin=data, deadline_s=IMPORT_DEADLINE_S, patient=True)
 
     if nodes:
         with ThreadPoolExecutor(len(nodes)) as pool:

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.kube.testbed import conda, layout
-from tests.kube.testbed.commands import TestbedError, run, say
+from tests.kube.testbed.commands import PATIENT_MAX_S, TestbedError, run, say
 from tests.kube.testbed.state import locked
 
 BUILD_DEADLINE_S = 20 * 60.0
@@ -105,7 +105,7 @@ def build() -> Path:
         return folder
     if reason := obstacle():
         raise TestbedError(reason)
-    with locked(layout.cache_folder() / "build.lock", BUILD_DEADLINE_S):
+    with locked(layout.cache_folder() / "build.lock", PATIENT_MAX_S):
         folder.mkdir(parents=True, exist_ok=True)
         if _missing().intersection(PACKAGED):
             say(f"installing Kubernetes {layout.KUBERNETES_VERSION} and Helm (up to 1 min)")
@@ -139,6 +139,7 @@ def _build(step: Step, folder: Path) -> None:
             # pause runs in an empty image, so it must be linked statically.
             environment={**os.environ, "CGO_ENABLED": "0"},
             deadline_s=BUILD_DEADLINE_S,
+            patient=True,
         )
         fresh.replace(folder / step.program)
     say(f"built {step.program} in {time.monotonic() - began:.0f} s")

@@ -23,6 +23,15 @@ def test_a_command_that_takes_too_long_is_ended() -> None:
         run([sys.executable, "-c", program], deadline_s=1)
 
 
+@pytest.mark.slow
+def test_a_patient_deadline_waits_for_a_child_that_computes_and_ends_a_hung_program() -> None:
+    computes = "import time\nwhile time.process_time() < 1.2: pass\nprint('done')"
+    command = ["sh", "-c", '"$0" -c "$1"; true', sys.executable, computes]
+    assert run(command, deadline_s=0.5, patient=True) == "done\n"
+    with pytest.raises(TestbedError, match="took over"):
+        run(["sleep", "60"], deadline_s=0.1, patient=True)
+
+
 def test_a_program_that_cannot_be_run_is_named_with_the_reason(tmp_path: Path) -> None:
     with pytest.raises(TestbedError, match=r"`no-such-program` cannot be run: .*No such file"):
         run(["no-such-program"])
