@@ -13,7 +13,6 @@ from typing import Final
 
 import pytest
 
-from tests.mutants.mutant import Mutant
 from tests.mutants.table import MUTANTS
 from tests.programs import PROGRAMS, install
 from tests.released.programs import missing_history
@@ -174,16 +173,6 @@ def changed_files(commit: str = LAST_PASSED) -> list[str]:
     """Return the files that differ from the commit, or all if the clone lacks it."""
     command = ["ls-files"] if missing_history(commit) else ["diff", "--name-only", commit, "--"]
     return subprocess.check_output(["git", *command], cwd=ROOT, text=True, timeout=60).splitlines()
-
-
-def affected_mutants(mutants: Iterable[Mutant], changed: Collection[str]) -> list[Mutant]:
-    """Return the mutants whose source file or detecting tests are among the changed files."""
-    return [
-        mutant
-        for mutant in mutants
-        if mutant.path.as_posix() in changed
-        or any(test.partition("::")[0] in changed for test in mutant.killers)
-    ]
 
 
 def omitted(changed: Collection[str]) -> tuple[str, ...]:

@@ -13,11 +13,11 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
+from tests.mutants.changes import affected
 from tests.mutants.gate import Fate, GateError, Verdict, format_verdict, judge_all
 from tests.mutants.mutant import Mutant
 from tests.mutants.table import FAST, MUTANTS
-from tests.released.programs import LAST_RELEASE
-from tests.short_run import affected_mutants, changed_files
+from tests.released.programs import released_tree
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -34,7 +34,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return 2
         mutants = [known[name] for name in options.names]
     if options.changed:
-        mutants = affected_mutants(mutants, changed_files(LAST_RELEASE))
+        with released_tree() as released:
+            mutants = affected(mutants, released, ROOT)
     if options.list:
         for mutant in mutants:
             print(f"{mutant.name}: {mutant.breaks}{_numbers(mutant)}")
@@ -48,7 +49,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--jobs", type=int, default=1, metavar="N")
     parser.add_argument("--fast", action="store_true", help="the few of `make slow`")
     parser.add_argument(
-        "--changed", action="store_true", help="those whose file or tests differ from the release"
+        "--changed", action="store_true", help="those whose function or tests have changed"
     )
     parser.add_argument("--list", action="store_true", help="list the mutants without running them")
     return parser

@@ -11,7 +11,7 @@ from tests import short_run
 from tests.mutants.table import MUTANTS
 from tests.programs import PROGRAMS
 from tests.remaining_run import OUTAGE, remaining
-from tests.short_run import GROUPS, affected_mutants, chosen, needed_programs
+from tests.short_run import GROUPS, chosen, needed_programs
 from tests.support.layout import ROOT
 
 JAVA = "tests/examples/test_java.py"
@@ -90,13 +90,6 @@ def test_the_full_run_keeps_each_file_that_make_kube_does_not_run_whole():
         item("tests/kube/test_a.py::test_roll", "kube", "slow_on_kube"),
     ]
     assert remaining([*items, item("tests/kube/test_b.py::test_a", "kube")], []) == items
-
-
-def test_a_mutant_runs_after_a_change_of_its_file_or_its_test():
-    mutant = MUTANTS[0]
-    for path in (str(mutant.path), mutant.killers[0].partition("::")[0]):
-        assert mutant in affected_mutants(MUTANTS, [path])
-    assert affected_mutants(MUTANTS, ["README.md"]) == []
 
 
 @pytest.mark.parametrize(
