@@ -4,6 +4,7 @@ import asyncio
 import dataclasses
 from typing import Protocol
 
+import attrs
 import pytest
 import uvloop
 from kopf._cogs.clients import watching
@@ -22,6 +23,8 @@ def test_protocols_and_frozen_dataclasses_are_recognized():
 
     assert hints.options(Named) == (hints.ANYTHING,)
     assert records.is_frozen(dataclasses.make_dataclass("Point", ["x"], frozen=True))
+    assert records.is_frozen(attrs.make_class("Point", ["x"], frozen=True))
+    assert not records.is_frozen(attrs.make_class("Point", ["x"]))
 
 
 @pytest.mark.parametrize("loop", [asyncio, uvloop], ids=["asyncio", "uvloop"])

@@ -10,6 +10,8 @@ import pytest
 
 import parti
 from parti.entities import Cancelled
+from parti.entities._model.constraints import Constraints
+from parti.entities._model.values.annotations import spelled
 from parti.entities.testing import Sandbox
 from tests.parti.streaming_helpers import serving
 from tests.support.waiting import until
@@ -140,3 +142,18 @@ async def test_a_plain_turn_that_abandons_a_model_is_saved_once_and_answered(mod
     async with Sandbox(Chat, awake_max=0) as box:
         chat = box.entity(Chat, "k", timeout=90)
         assert [await chat.first_token(model) for _ in range(3)] == [1, 2, 3]
+
+
+async def test_the_messages_of_pydantic_ai_satisfy_their_own_constraints():
+    from pydantic_ai import Agent, BinaryContent, ModelMessage  # noqa: PLC0415
+    from pydantic_ai.models.test import TestModel  # noqa: PLC0415
+
+    def weather(city: str) -> dict[str, int]:
+        return {city: 20}
+
+    agent = Agent(TestModel(), instructions="Be brief.", tools=[weather])
+    run = await agent.run(["why?", BinaryContent(b"image", media_type="image/png")])
+    constraints = Constraints("it", spelled(list[ModelMessage]).plain, None)
+    assert constraints
+    assert not constraints.problems
+    constraints.check(run.all_messages())

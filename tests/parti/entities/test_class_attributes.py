@@ -4,6 +4,7 @@ from collections import Counter, deque
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
+import attrs
 import pytest
 
 import parti
@@ -18,6 +19,11 @@ class Totals:
 @dataclass(frozen=True)
 class Rates:
     cents: int = 0
+
+
+@attrs.frozen
+class Policy:
+    attempts: int = 3
 
 
 def start(name, value, hint=None, *, in_base=False):
@@ -47,6 +53,7 @@ def test_mutable_data_is_refused_with_both_remedies(value, in_base):
         ("_ROLES", ["user"], None),
         ("_roles", ("user",), None),
         ("_rates", Rates(), None),
+        ("_policy", Policy(), None),
         ("_client", object(), None),
     ],
 )

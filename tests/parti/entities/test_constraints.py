@@ -1,9 +1,11 @@
 """A constraint is enforced on arguments and changed fields, or the worker does not start."""
 
 import dataclasses
+import sys
 from collections import deque
 from datetime import date
 from decimal import Decimal
+from types import ModuleType
 from typing import Annotated, Generic, NamedTuple, NewType, TypedDict, TypeVar
 
 import msgspec
@@ -13,7 +15,9 @@ from pydantic import Field, PositiveInt
 
 import parti
 from parti.entities._model.constraints import Constraints
+from parti.entities._model.kinds import kind_for
 from parti.entities._model.values.annotations import spelled
+from parti.entities._model.values.decoding import Reader
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 
@@ -96,7 +100,7 @@ def validated(n):
     ],
 )
 def test_only_a_new_violation_is_refused(hint, right, wrong):
-    constraints = Constraints("it", spelled(hint).plain, None, lambda _: False)
+    constraints = Constraints("it", spelled(hint).plain, None)
     assert not constraints.problems
     constraints.check(right)
     constraints.check(wrong, lambda: wrong)
@@ -108,7 +112,7 @@ def test_only_a_new_violation_is_refused(hint, right, wrong):
     "hint", [Annotated[int, Field(description="a count"), msgspec.Meta(gt=0)], list[Model], int]
 )
 def test_what_decoding_enforces_is_not_checked_again(hint):
-    assert not Constraints("it", hint, None, lambda _: False)
+    assert not Constraints("it", hint, None)
 
 
 def test_a_worker_does_not_start_with_a_conversion():
@@ -175,3 +179,92 @@ async def test_a_default_that_violates_its_constraint_does_not_prevent_a_deletio
             with pytest.raises(parti.HandlerFailed, match="cannot have"):
                 await user.put(age, replaces=replaces)
         assert await user.put(0, replaces=True) == 0
+
+
+Name = Annotated[str, pydantic.StringConstraints(strip_whitespace=True, min_length=1)]
+
+
+class Badge(TypedDict):
+    name: Name
+
+
+@pydantic.dataclasses.dataclass
+class Member:
+    name: Name
+    badges: list[Badge] = dataclasses.field(default_factory=list)
+    roles: Annotated[list[str], pydantic.BeforeValidator(lambda x: x.split(","))] = Field(
+        default_factory=list
+    )
+    cents: Annotated[PositiveInt, pydantic.AfterValidator(lambda x: 100 * x)] = 100
+
+
+@dataclasses.dataclass
+class Team:
+    members: Annotated[list[Member], msgspec.Meta(max_length=1)]
+
+
+@dataclasses.dataclass
+class Guest:
+    name: Name
+
+
+@pydantic.dataclasses.dataclass(config={"strict": True})
+class Photo:
+    data: bytes = Field(alias="content")
+    views: int = dataclasses.field(default=0, init=False)
+
+
+class Portrait(Photo):
+    pass
+
+
+def test_a_validator_may_narrow_a_record_to_a_subclass():
+    def narrowed(photo):
+        return Portrait(content=photo.data.lower())
+
+    constraints = Constraints("it", Annotated[Photo, pydantic.AfterValidator(narrowed)], None)
+    constraints.check(Photo(content=b"a"))
+    with pytest.raises(TypeError, match="may only check"):
+        constraints.check(Photo(content=b"A"))
+
+
+def test_a_pydantic_dataclass_converts_its_fields_and_keeps_its_checks():
+    constraints = Constraints("it", Team, None)
+    assert not constraints.problems
+    member = Member(" bob ", [{"name": " b "}], "a,b", 2)
+    constraints.check(Team([member]))
+    with pytest.raises(TypeError, match=r"Team\.members.*at most 1"):
+        constraints.check(Team([member, member]))
+    member.name = ""
+    with pytest.raises(TypeError, match=r"Member\.name"):
+        constraints.check(Team([member]))
+
+
+def test_a_pydantic_dataclass_validates_json():
+    read = Reader(Team | None).read_json
+    team = read(b'{"members": [{"name": " bob ", "roles": "a,b", "cents": 2}]}')
+    assert team == Team([Member("bob", [], "a,b", 2)])
+    with pytest.raises(msgspec.ValidationError, match="at least 1"):
+        read(b'{"members": [{"name": " "}]}')
+    photo = Reader(Photo).read_json(b'{"data": "YQ==", "views": 2}')
+    assert (photo.data, photo.views) == (b"a", 2)
+
+
+@pytest.mark.parametrize("hint", [tuple[Member, Name], tuple[Member, Badge], tuple[Member, Guest]])
+def test_a_conversion_beside_a_pydantic_dataclass_is_still_refused(hint):
+    [problem] = Constraints("it", hint, None).problems
+    assert "strip_whitespace" in problem
+
+
+def test_the_records_of_an_installed_package_are_checked(monkeypatch):
+    module = ModuleType("shop_models")
+    module.__file__ = "/usr/lib/python3/site-packages/shop_models.py"
+    monkeypatch.setitem(sys.modules, module.__name__, module)
+    record = dataclasses.make_dataclass("Debit", [("cents", PositiveInt)], module=module.__name__)
+
+    class Account(parti.Entity):
+        debits: list[record] = []
+
+    parti.EntityWorker(Account, store=MemoryStore(), address="127.0.0.1:1")
+    with pytest.raises(TypeError, match=r"-500 in Debit\.cents"):
+        kind_for(Account).constraints["debits"].check([record(-500)])

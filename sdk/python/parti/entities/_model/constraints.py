@@ -2,8 +2,12 @@
 
 msgspec decodes everything outside of pydantic models, and knows only `msgspec.Meta`. The others are
 checked after decoding, and only on new values, so that a value which is saved already still loads.
+
+The fields of a pydantic dataclass are *validated*: pydantic has converted them when it constructed
+the record. Only their checks are repeated here, because a turn may assign to them afterwards.
 """
 
+import functools
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import UnionType
@@ -39,6 +43,7 @@ _CHECKS: Final = (
 )
 _CONVERSIONS: Final = ("strip_whitespace", "to_lower", "to_upper")
 _UNCHECKED_MARKERS: Final = ("Email", "Past", "Future")
+_INPUT_VALIDATORS: Final = ("BeforeValidator", "PlainValidator", "WrapValidator")
 
 Rule = Callable[[Any], str]  # returns why it rejects a value, or ""
 
@@ -49,19 +54,16 @@ class Constraints:
     The object is false if there are none. `problems` names those that cannot be enforced.
     """
 
-    def __init__(
-        self, title: str, hint: Any, default: Any, is_library: Callable[[str], bool]
-    ) -> None:
+    def __init__(self, title: str, hint: Any, default: Any) -> None:
         self.problems: list[str] = []
         self._title = title
-        self._is_library = is_library
         self._hint = _with_default(hint, default)
         # These are keyed by an annotation's id. `_seen` keeps the annotations and so their ids.
-        self._rules: dict[int, Rule] = {}
+        self._rules: dict[tuple[int, bool], Rule] = {}  # also by whether the value is validated
         self._targets: dict[int, Any] = {}
-        self._seen: dict[int, Any] = {}
+        self._seen: dict[tuple[int, bool], Any] = {}
         self._fields: dict[Any, dict[str, Any]] = {}  # by record class, or by its generic alias
-        self._find(self._hint, title)
+        self._find(self._hint, title, validated=False)
 
     def __bool__(self) -> bool:
         return bool(self._rules)
@@ -78,13 +80,13 @@ class Constraints:
         for place, shown, why in found:
             raise TypeError(f"{self._title} cannot have {shown:.80}{place}: {why}")
 
-    def _find(self, hint: Any, place: str) -> None:
-        if id(hint) in self._seen:
+    def _find(self, hint: Any, place: str, *, validated: bool) -> None:
+        if (key := (id(hint), validated)) in self._seen:
             return
-        self._seen[id(hint)] = hint
+        self._seen[key] = hint
         try:
-            if rule := _rule(hint):
-                self._rules[id(hint)] = rule
+            if rule := _rule(hint, validated=validated):
+                self._rules[key] = rule
         except Exception as error:  # noqa: BLE001 - pydantic has no common base of its errors
             remedy = "remove it and check the value in a method, or use a pydantic model"
             self.problems.append(f"a constraint of {place} cannot be enforced ({error}): {remedy}")
@@ -92,43 +94,48 @@ class Constraints:
         for part in get_args(hint)[
             : 0 if origin is Literal else 1 if origin is Annotated else None
         ]:
-            self._find(part, place)
+            self._find(part, place, validated=validated)
         cls = origin or hint
         if not isinstance(cls, type):
             if hasattr(cls, "__value__"):  # an alias that contains itself
-                self._find(self._targets.setdefault(id(hint), target(hint)), place)
-        elif not (records.is_model(cls) or self._is_library(cls.__module__)):
+                meant = self._targets.setdefault(id(hint), target(hint))
+                self._find(meant, place, validated=validated)
+        elif not records.is_model(cls):
             for one in (hint, *(descendants(cls) if records.is_record(cls) else ())):
-                self._find_in_fields(one)
+                self._find_in_fields(one, validated=validated)
 
-    def _find_in_fields(self, hint: Any) -> None:
+    def _find_in_fields(self, hint: Any, *, validated: bool) -> None:
         cls = get_origin(hint) or hint
         if (declared := declarations_of(cls)) and _key(hint) not in self._fields:
             filled = members(hint)
-            fields = self._fields[_key(hint)] = {
+            self._fields[_key(hint)] = {
                 name: _with_default(filled.get(name, one.hint), one.default)
                 for name, one in declared.items()
             }
-            for name, one in fields.items():
-                self._find(one, f"{cls.__name__}.{name}")
+        for name, one in self._fields.get(_key(hint), {}).items():
+            self._find(one, f"{cls.__name__}.{name}", validated=_validates(cls, outer=validated))
 
-    def _violations(self, value: Any, hint: Any, place: str) -> Iterator[tuple[str, str, str]]:
+    def _violations(
+        self, value: Any, hint: Any, place: str, *, validated: bool = False
+    ) -> Iterator[tuple[str, str, str]]:
         """Yield the place, the value and the reason of each violation."""
         if value is None:
             return
-        if (rule := self._rules.get(id(hint))) and (why := rule(value)):
+        if (rule := self._rules.get((id(hint), validated))) and (why := rule(value)):
             yield place, repr(value), why
         origin, args = get_origin(hint), get_args(hint)
         if origin in (Annotated, Required, NotRequired):
-            yield from self._violations(value, args[0], place)
+            yield from self._violations(value, args[0], place, validated=validated)
         elif origin in (Union, UnionType):
-            found = [[*self._violations(value, x, place)] for x in args if _may_be(value, x)]
+            fitting = (x for x in args if _may_be(value, x))
+            found = [[*self._violations(value, x, place, validated=validated)] for x in fitting]
             yield from found[0] if found and all(found) else ()
         elif isinstance(origin or hint, type):
+            validated = _validates(type(value), outer=validated)
             for part, inner, where in self._parts(value, hint, place):
-                yield from self._violations(part, inner, where)
+                yield from self._violations(part, inner, where, validated=validated)
         elif id(hint) in self._targets:
-            yield from self._violations(value, self._targets[id(hint)], place)
+            yield from self._violations(value, self._targets[id(hint)], place, validated=validated)
 
     def _parts(self, value: Any, hint: Any, place: str) -> Iterator[tuple[Any, Any, str]]:
         cls = get_origin(hint) or hint
@@ -150,6 +157,12 @@ def _key(hint: Any) -> Any:
     return repr(hint) if get_origin(hint) else hint
 
 
+@functools.cache
+def _validates(cls: type, *, outer: bool) -> bool:
+    """Return whether the parts of a value are validated. pydantic trusts a nested record."""
+    return records.is_pydantic_dataclass(cls) if records.is_record(cls) else outer
+
+
 def _may_be(value: Any, hint: Any) -> bool:
     classes = [x.cls for x in options(hint)]
     return isinstance(value, tuple(classes)) or (type(value) is int and float in classes)
@@ -165,30 +178,33 @@ def _is_foreign(item: object) -> bool:
     return type(item).__module__.partition(".")[0] in ("pydantic", "annotated_types")
 
 
-def _rule(hint: Any) -> Rule | None:
+def _rule(hint: Any, *, validated: bool) -> Rule | None:
     """Return the check of an annotation's own constraints; raise if they cannot be enforced."""
     if isinstance(hint, type) and stands_for(hint) and hint.__name__.startswith(_UNCHECKED_MARKERS):
-        return _checked_by_pydantic(hint, [])
+        return _checked_by_pydantic(hint, [], validated=validated)
     if get_origin(hint) is not Annotated:
         return None
     base, *metadata = get_args(hint)
-    if not (items := [*_unenforced(base, metadata)]):
+    if not (items := [*_unenforced(base, metadata, validated=validated)]):
         return None
     # The parts of a container or a record have rules of their own.
     is_whole = all(not (x.args or records.is_record(x.cls) or x.cls is dict) for x in options(base))
-    return _checked_by_pydantic(base if is_whole else Any, items)
+    return _checked_by_pydantic(base if is_whole else Any, items, validated=validated)
 
 
-def _unenforced(hint: Any, metadata: Iterable[Any]) -> Iterator[Any]:
+def _unenforced(hint: Any, metadata: Iterable[Any], *, validated: bool) -> Iterator[Any]:
     for item in metadata:
         if type(item) is msgspec.Meta:
-            if _given(item, _COMMON) and not Reader(Annotated[hint, item]).is_native:
+            if _given(item, _COMMON) and not _is_left_to_msgspec(Annotated[hint, item]):
                 from pydantic import Field  # noqa: PLC0415 - optional
 
                 yield Field(**_given(item, _COMMON))
         elif _is_foreign(item):
-            yield from _unenforced(hint, getattr(item, "metadata", ()))  # of a `Field`
-            if conversions := _given(item, _CONVERSIONS):
+            inner = getattr(item, "metadata", ())  # of a `Field`
+            yield from _unenforced(hint, inner, validated=validated)
+            if validated and type(item).__name__ in _INPUT_VALIDATORS:
+                continue  # it takes the constructor's argument, which may have another type
+            if not validated and (conversions := _given(item, _CONVERSIONS)):
                 raise TypeError(f"{min(conversions)} would change the value")
             is_function = type(item).__name__.endswith(("Validator", "Predicate", "Timezone"))
             is_finite = getattr(item, "allow_inf_nan", None) is False
@@ -196,13 +212,17 @@ def _unenforced(hint: Any, metadata: Iterable[Any]) -> Iterator[Any]:
                 yield item
 
 
-def _checked_by_pydantic(hint: Any, items: list[Any]) -> Rule:
+def _is_left_to_msgspec(hint: Any) -> bool:
+    return Reader(hint).is_native and not records.has_pydantic_dataclass(hint)
+
+
+def _checked_by_pydantic(hint: Any, items: list[Any], *, validated: bool) -> Rule:
     import pydantic  # noqa: PLC0415 - optional
 
     config = pydantic.ConfigDict(arbitrary_types_allowed=True)
     whole: Any = Annotated[hint, *items] if items else hint
     validate = pydantic.TypeAdapter(whole, config=config).validate_python
-    may_convert = any(type(item).__name__.endswith("Validator") for item in items)
+    may_convert = not validated and any(type(x).__name__.endswith("Validator") for x in items)
 
     def rule(value: Any) -> str:
         try:
@@ -211,11 +231,17 @@ def _checked_by_pydantic(hint: Any, items: list[Any]) -> Rule:
             return error.errors()[0]["msg"]
         except (*REJECTIONS, TypeError) as error:
             return f"{type(error).__name__}: {error}"
-        if may_convert and result != value:
+        if may_convert and result != value and not _is_same_record(result, value):
             return f"its validator returns {result!r:.80}, and may only check outside of a model"
         return ""
 
     return rule
+
+
+def _is_same_record(result: Any, value: Any) -> bool:
+    """Return whether a validator has only narrowed a record to a subclass with the same content."""
+    is_narrowed = records.is_record(type(value)) and isinstance(result, type(value))
+    return is_narrowed and records.attributes(result) == records.attributes(value)
 
 
 def _given(item: object, names: Iterable[str]) -> dict[str, Any]:

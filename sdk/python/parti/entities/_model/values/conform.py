@@ -84,11 +84,13 @@ class Conformer:
         option = matching(value, hint)
         if option is None:
             return self._converted(value, hint)
-        if is_mutable(value):
-            if id(value) in self._seen:
+        is_record = records.fields(type(value)) is not None
+        if is_record or is_mutable(value):
+            # A frozen record is copied too if it holds a mutable object.
+            if id(value) in self._seen and any(map(is_mutable, reachable([value]).values())):
                 value, self.has_copied = copy.deepcopy(value), True
             self._seen[id(value)] = value
-        if records.fields(type(value)) is not None:
+        if is_record:
             self._record(value, option)
         elif isinstance(value, dict):
             self._mapping(value, option)
