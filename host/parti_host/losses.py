@@ -38,7 +38,7 @@ class Losses:
         `name` is the id of the call's receipt. Without one, only this attempt's losses count.
         `sharers` has the ids of the calls that share the job, and a loss is recorded for each.
         """
-        saved = loaded.held.receipts.answers
+        saved = loaded.held.receipts.markers
         while name and _receipt_of(name, job.losses + 1) in saved:
             job.losses += 1
         job.on_loss = functools.partial(self._lost, loaded, title, name, sharers)

@@ -5,6 +5,7 @@ from typing import Final
 from tests.mutants.mutant import Mutant
 
 _ANSWERS: Final = "tests/parti/entities/receipts/test_saved_answers.py::test_"
+_CONTRACT: Final = "tests/parti/entities/test_store_contract.py::test_"
 _TABLE: Final = "tests/parti/entities/receipts/test_packed_table.py::test_"
 _HOST: Final = "tests/parti_host/test_memory_budget.py::test_"
 
@@ -120,11 +121,11 @@ RECEIPTS: Final = (
     Mutant(
         "own-store-bypassed",
         "receipts are read past a store that encrypts them",
-        "parti/entities/stores/_receipt_rows.py",
-        "receipt_rows_of",
-        'method = vars(type(store)).get("_built_in_rows")',
-        'method = getattr(type(store), "_built_in_rows", None)',
-        (_ANSWERS + "the_answers_of_any_other_store_stay_in_memory[Subclass]",),
+        "parti/entities/stores/_completeness.py",
+        "check_complete",
+        'if callable(inspect.getattr_static(store, "receipts", None)):',
+        "if False:",
+        (_CONTRACT + "a_store_that_would_save_answers_unencrypted_is_refused",),
     ),
     Mutant(
         "host-budgets-add-up",

@@ -13,7 +13,6 @@ from typing import Any
 import asyncpg
 
 from parti.entities.stores import Store
-from parti.entities.stores._receipt_rows import receipt_rows_of
 
 Real = Callable[[], Awaitable[Any]]
 
@@ -37,11 +36,10 @@ class Tapped:
     def __getattr__(self, name: str) -> Any:
         return self._tapped(name, lambda: self.real)
 
-    def _built_in_rows(self):
-        """Let the worker leave its answers in the database, as it does with the real store."""
-        rows = receipt_rows_of(self.real)
+    def receipt_rows(self):
+        rows = self.real.receipt_rows()
         reads = {name: self._tapped(name, lambda: rows) for name in ("moduli", "page", "read")}
-        return rows and SimpleNamespace(number_of=rows.number_of, **reads)
+        return SimpleNamespace(number_of=rows.number_of, **reads)
 
     def _tapped(self, name, owner):
         async def call(*args: Any, **kwargs: Any) -> Any:

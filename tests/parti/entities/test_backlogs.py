@@ -9,7 +9,7 @@ import pytest
 import parti
 from parti.entities import _limits as limits
 from parti.entities._runtime.due.agenda import Agenda, Room
-from parti.entities.stores import Page, Window
+from parti.entities.stores import Page
 from parti.entities.testing import Sandbox
 from tests.parti.entities.databases import DATABASES
 from tests.parti.entities.kinds import GATES, Log
@@ -54,12 +54,6 @@ async def test_a_backlog_keeps_its_order_and_hides_no_tell_of_a_neighbor(box, st
     await flood_and_check_neighbor(box)
     sizes = [window.rows_max for windows, _ in store.calls["due"] for window in windows]
     assert max(sizes) <= limits.DUE_PER_ENTITY_MAX, "the store did not filter"
-
-
-@pytest.mark.slow
-async def test_a_backlog_hides_nothing_in_a_store_that_ignores_filters(box, store):
-    store.due = lambda windows, now_ms: store.real.due([Window(*one) for one in windows], now_ms)
-    await flood_and_check_neighbor(box)
 
 
 @pytest.mark.slow

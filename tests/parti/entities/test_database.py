@@ -145,15 +145,8 @@ async def test_a_full_key_value_store_stops_workers_only_until_the_id_is_recorde
             assert await client.entity(Log, "a").add() == 2
 
 
-async def test_a_store_without_an_identity_still_works(store):
-    store.identity = None
-    async with Sandbox(Log, store=store) as box:
-        assert await box.entity(Log, "a").add() == 1
-        assert await box.client.kv.get(KEY) is None
-
-
 class Compressing(MemoryStore):
-    """A store as written for 0.2: its rows differ from the states that the worker sees."""
+    """Its rows differ from the states that the worker sees, and it drops their revisions."""
 
     async def commit(self, writes):
         def compressed(states):
@@ -164,7 +157,7 @@ class Compressing(MemoryStore):
 
     async def load(self, ids):
         rows = await super().load(ids)
-        return {name: x._replace(data=zlib.decompress(x.data)) for name, x in rows.items()}
+        return {name: Saved(x.version, zlib.decompress(x.data)) for name, x in rows.items()}
 
 
 async def test_a_store_that_transforms_states_saves_an_entity_that_it_has_loaded():

@@ -126,13 +126,10 @@ async def test_changes_after_an_erasure_are_saved_and_a_failed_search_is_repeate
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize("why", ["implement `pending`", "more than 2", "the turn fails"])
+@pytest.mark.parametrize("why", ["more than 2", "the turn fails"])
 async def test_an_impossible_erasure_changes_nothing(box, store, monkeypatch, why):
     person = box.entity(Person, KEY)
     await person.move(ADDRESS, reminders=3)
-    if why == "implement `pending`":
-        store.pending = None
-        await box.restart()
     if why == "the turn fails":
         with pytest.raises(parti.EntityError):
             await person.forget(fail=True)

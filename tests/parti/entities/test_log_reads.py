@@ -34,10 +34,7 @@ def loaded(store) -> list[int]:
 
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("url", DATABASES, indirect=True)
-@pytest.mark.parametrize("has_sizes", [True, False])
-async def test_a_read_that_is_too_large_is_refused_before_most_of_it_is_loaded(store, has_sizes):
-    if not has_sizes:
-        store.stored_sizes = None
+async def test_a_read_that_is_too_large_is_refused_before_most_of_it_is_loaded(store):
     sizes = [1] * 1_100 + [LARGE] * 60
     async with Sandbox(Album, store=store) as box:
         album = box.entity(Album, "a")
@@ -46,12 +43,11 @@ async def test_a_read_that_is_too_large_is_refused_before_most_of_it_is_loaded(s
             await album.add([LARGE] * 15)
         with pytest.raises(parti.HandlerFailed, match="exceeds 16777216"):
             await album.sizes()
-        beyond = LARGE if has_sizes else limits.LOG_READ_SLACK_BYTES + LARGE
-        assert sum(sizes[x] for x in loaded(store)) <= limits.LOG_READ_BYTES_MAX + beyond
+        assert sum(sizes[x] for x in loaded(store)) <= limits.LOG_READ_BYTES_MAX + LARGE
         store.calls.clear()
         assert await album.sizes(0, 1_118) == sizes[:1_118]
         assert loaded(store) == [*range(1_118)]
-        assert len(store.calls["load"]) <= (2 if has_sizes else 40)
+        assert len(store.calls["load"]) <= 2
 
 
 @pytest.mark.slow

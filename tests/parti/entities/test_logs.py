@@ -16,6 +16,7 @@ from parti.entities import _limits as limits
 from parti.entities.stores import Fence, Saved, Write
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
+from tests.parti.entities.encrypting import Encrypting
 from tests.parti.entities.kinds import GATES
 from tests.parti.entities.ledger import Ledger, entry_rows
 from tests.parti.entities.tapped import Tapped
@@ -349,27 +350,8 @@ async def test_moves_and_splits_lose_and_repeat_no_entry(box: Sandbox) -> None:
         assert await box.entity(Ledger, key).page() == [*range(1, 31)]
 
 
-class Encrypting:
-    """A wrapper with exactly the methods that `Store` had in its first release."""
-
-    def __init__(self) -> None:
-        self.inner = MemoryStore()
-        for name in ("take", "receipts", "due", "prune", "keys", "adopt", "close"):
-            setattr(self, name, getattr(self.inner, name))
-
-    async def commit(self, writes):
-        def sealed(write):
-            states = {k: v and Saved(v.version, v.data[::-1]) for k, v in write.states.items()}
-            return Write(write.fence, states, write.due, write.receipts, write.receipts_until_ms)
-
-        return await self.inner.commit([*map(sealed, writes)])
-
-    async def load(self, ids):
-        return {k: Saved(v.version, v.data[::-1]) for k, v in (await self.inner.load(ids)).items()}
-
-
-async def test_a_wrapper_for_the_released_store_interface_keeps_logs() -> None:
-    store = Encrypting()
+async def test_a_store_that_encrypts_keeps_logs() -> None:
+    store = Encrypting(MemoryStore())
     async with Sandbox(Ledger, store=store) as box:
         await box.entity(Ledger, "a").drop(1, 1, 2, 3)
         await box.entity(Ledger, "a").drop(2)

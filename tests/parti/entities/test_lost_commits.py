@@ -9,8 +9,6 @@ from contextlib import closing
 import pytest
 
 import parti
-from parti.entities.stores import Fence, Write
-from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from tests.parti.entities.databases import (
     on_both,
@@ -126,15 +124,6 @@ async def test_other_changes_of_a_fence_are_no_loss(store, caplog, event):
         await box.advance()
         assert await counter.add() == 2
         assert box.worker.entity_counts.lost_commits == 0
-
-
-async def test_a_store_without_stored_fences_is_never_reloaded(caplog):
-    store = MemoryStore()
-    store.stored_fences = None
-    async with Sandbox(Counter, store=store) as box:
-        await box.entity(Counter, "a").add()
-        await box.advance()
-    assert "reloading" not in caplog.text
 
 
 @with_servers
@@ -256,10 +245,3 @@ async def test_counting_the_attempt_of_a_lost_tell_does_not_store_it_again(url, 
         gate.open.set()
         await until(lambda: box.worker.entity_counts.fenced)
         assert (await tells_in(store), CREDITS.runs) == ([], 1)
-
-
-async def test_a_tell_that_a_wrapping_store_has_renamed_is_not_checked():
-    store, fence = MemoryStore(), Fence(1, 0, 1, 10)
-    await store.take("c", [fence])
-    write = Write(fence, due={("K", "encrypted", "~1"): None}, tells=[("K", "plain", "~1")])
-    assert await store.commit([write]) == {fence.token}

@@ -14,6 +14,7 @@ import pytest
 
 from parti.entities.stores import Fence, Saved, Window, Write, store_at
 from parti.entities.stores.postgres import PostgresStore
+from parti.entities.stores.testing import stored_receipts
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import Log
 from tests.parti.entities.tapped import execute
@@ -65,7 +66,7 @@ async def test_every_read_rejects_a_server_that_was_demoted_behind_a_pooler():
         await until(lambda: server.sql("SHOW transaction_read_only") == "on")
         for read in (
             stores[0].load([("K", "a")]),
-            stores[1].receipts(FENCE, 0),
+            stores[1].receipt_rows().moduli(),
             stores[2].due([Window(0, 1, 0, 0, 1)], 0),
             stores[3].keys("K"),
         ):
@@ -84,7 +85,7 @@ async def test_a_pooler_in_transaction_mode_keeps_no_session_state(postgres):
                 assert await store.commit([WRITE]) == {FENCE.token}
                 assert await store.load([("K", "a")]) == WRITE.states
                 assert await store.due([Window(0, 1, 0, 0, 1)], 0) == [([], None)]
-                assert await store.receipts(FENCE, 0) == []
+                assert await stored_receipts(store, FENCE) == []
                 await store.prune(0)
         assert postgres.run(*other_client) == before
 

@@ -10,7 +10,6 @@ import pytest
 
 import parti
 from parti.entities._runtime.releases import RenamedError, _renamed
-from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from tests.parti.entities.round_trips import kind_of
 
@@ -81,13 +80,6 @@ async def test_an_unreadable_record_delays_the_start_and_does_not_skip_the_check
     assert await starts(store, kind("Cart", "a"))
     store.once["releases"] = away
     assert not await starts(store, kind("Cart", "b"))
-
-
-@pytest.mark.slow
-async def test_a_store_without_the_record_keeps_working():
-    store = type("Older", (MemoryStore,), {"releases": None, "add_release": None})()
-    assert await starts(store, kind("Cart", "a"))
-    assert await starts(store, kind("Cart", "b"))
 
 
 def test_accepted_releases_are_exactly_those_that_contain_each_other():

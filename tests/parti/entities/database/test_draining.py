@@ -13,7 +13,7 @@ from parti.entities import _limits as limits
 from parti.entities._model.wire import Plan, pack
 from parti.entities._runtime.due.agenda import Agenda, Room
 from parti.entities._runtime.records import due_row
-from parti.entities.stores import Page, Window
+from parti.entities.stores import Page
 from parti.entities.testing import Sandbox
 from tests.parti.entities.kinds import GATES
 from tests.support.waiting import until
@@ -94,12 +94,9 @@ async def test_a_backlog_stays_within_its_budget(box, store, monkeypatch, seed):
     assert max(sizes) <= budget + len(keys) * largest
 
 
-@pytest.mark.parametrize("filters", [True, False])
-async def test_slow_tells_all_run_at_once_even_above_the_budget(box, store, monkeypatch, filters):
+async def test_slow_tells_all_run_at_once_even_above_the_budget(box, store, monkeypatch):
     monkeypatch.setattr(limits, "DUE_BYTES_MAX", 10_000)
     monkeypatch.setattr(limits, "COMMIT_BYTES_TARGET", 2_000)
-    if not filters:
-        store.due = lambda windows, now_ms: store.real.due([Window(*x) for x in windows], now_ms)
     plant(box, store, tells := [(f"slow{n}", 1_000) for n in range(90)] * 2)
     await until(lambda: len(BEGUN) == 90)
     await check_drained(box, tells)

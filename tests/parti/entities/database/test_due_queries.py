@@ -8,7 +8,7 @@ import asyncpg
 import pytest
 
 from parti.entities._runtime.records import due_row
-from parti.entities.stores import EntityFilter, Fence, FilteredWindow, Page, Write
+from parti.entities.stores import EntityFilter, Fence, Page, Window, Write
 from tests.parti.entities.databases import install_routines_of_0_9, on_both, on_postgres
 
 pytestmark = pytest.mark.slow
@@ -47,12 +47,10 @@ async def compare_with_model(store):
         windows = []
         for _ in range(150):
             modulus, from_ms = rng.choice((1, 1, 3)), rng.choice((0, 4_000, 9_000))
-            window = FilteredWindow(
-                rng.randrange(2), modulus, rng.randrange(modulus), from_ms, rng.choice((1, 5, 50))
-            )
-            window.filter = rng.choice([EntityFilter(None, skipped), *map(EntityFilter, ENTITIES)])
-            window.bytes_max = rng.choice((0, 100, 500, window.bytes_max))
-            windows.append(window)
+            place = (rng.randrange(2), modulus, rng.randrange(modulus), from_ms)
+            rows_max = rng.choice((1, 5, 50))
+            chosen = rng.choice([EntityFilter(None, skipped), *map(EntityFilter, ENTITIES)])
+            windows.append(Window(*place, rows_max, chosen, rng.choice((0, 100, 500, 1 << 62))))
         assert await store.due(windows, NOW_MS) == [expected_page(rows, x) for x in windows]
 
 
@@ -73,8 +71,7 @@ async def test_sqlite_does_not_read_a_whole_backlog_for_one_entity(store):
     store.real._database.set_progress_handler(lambda: hundreds_of_steps.append(1), 100)
     for key, count, most in (("few", 10, 20), ("many", 256, 400)):
         hundreds_of_steps.clear()
-        window = FilteredWindow(0, 1, 0, 0, 256)
-        window.filter = EntityFilter(("K", key))
+        window = Window(0, 1, 0, 0, 256, EntityFilter(("K", key)))
         (page,) = await store.due([window], NOW_MS)
         assert len(page.rows) == count
         assert len(hundreds_of_steps) < most

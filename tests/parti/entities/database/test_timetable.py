@@ -60,7 +60,7 @@ class FullScan:
 class World:
     """A real scheduler with a model of the rest of its worker. `trace` lists all that it does."""
 
-    load = None  # of a store; the scheduler needs only `due`
+    load = stored_sizes = None  # of a store; the scheduler needs only `due`
 
     def __init__(self, timetable, seed=0, *, faults=0.0, agenda=Agenda):
         random.seed(seed)  # for the jitter of retries
@@ -113,7 +113,7 @@ class World:
             await self.commit(held, {row[:3]: row})
 
     async def due(self, windows, until_ms):
-        self.trace.append((until_ms, [(*x, x.filter, x.bytes_max) for x in windows]))
+        self.trace.append((until_ms, windows))
         rows, pages = sorted(self.rows.values(), key=lambda row: (row.at_ms, row.name)), []
         for window in windows:
             own = [x for x in rows if x.bucket == window.bucket and x.at_ms >= window.from_ms]

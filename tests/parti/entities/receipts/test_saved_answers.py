@@ -1,7 +1,6 @@
 """A repeat whose answer only the database has gets that answer or fails, and never runs again."""
 
 import asyncio
-import dataclasses
 import json
 
 import pytest
@@ -301,44 +300,3 @@ async def test_a_role_that_may_not_replace_routines_leaves_answers_in_the_databa
         await box.restart()
         assert await sale(box.client, "1") == first
         assert box.worker.entity_counts.receipt_bytes <= 64
-
-
-class Wrapper:
-    """Saves receipts backwards, as if it encrypted them, and forwards everything else."""
-
-    def __init__(self, real=None):
-        self.real = real or MemoryStore()
-
-    def __getattr__(self, name):
-        return getattr(self.real, name)
-
-    async def commit(self, writes):
-        changed = [dataclasses.replace(one, receipts=one.receipts[::-1]) for one in writes]
-        return await MemoryStore.commit(self.real, changed)
-
-    async def receipts(self, fence, now_ms):
-        return [row[::-1] for row in await MemoryStore.receipts(self.real, fence, now_ms)]
-
-
-class Subclass(MemoryStore):
-    real = property(lambda self: self)
-    commit, receipts = Wrapper.commit, Wrapper.receipts
-
-
-def patched():
-    store = MemoryStore()
-    store.commit, store.receipts = Wrapper(store).commit, Wrapper(store).receipts
-    return store
-
-
-@pytest.mark.parametrize("make", [Wrapper, Subclass, patched])
-async def test_the_answers_of_any_other_store_stay_in_memory(make, monkeypatch):
-    monkeypatch.setattr(limits, "RECEIPT_CACHE_BYTES_MAX", 0)
-    async with Sandbox(Till, store=make()) as box:
-        first = await attempt(box, "1")
-        assert await attempt(box, "1") == first
-        await box.sidecar.split(8)
-        await box.advance(320)
-        assert await attempt(box, "1") == first
-        await box.advance(30)
-        assert box.worker.entity_counts.receipt_bytes == 0

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 
 import pytest
 from msgspec.structs import replace
@@ -14,7 +13,6 @@ from parti.entities.stores import Page
 from parti.entities.stores._tell_sequences import PARKED_MS
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
-from parti.testing._fake import resume_at
 from tests.parti.entities.databases import on_both
 from tests.parti.entities.tapped import execute
 from tests.parti.entities.tells.post import FAULTS, Post, numbered, stored
@@ -22,30 +20,10 @@ from tests.support.waiting import until
 
 
 class Plain(MemoryStore):
-    """A store with no optional method for sequences, and pages without links."""
-
-    begin = blocked_sequences = None
+    """A store whose pages have no links."""
 
     async def due(self, windows, now_ms):
         return [Page(*page) for page in await super().due(windows, now_ms)]
-
-
-class Minimal(Plain):
-    pending = None
-
-
-class Encrypting(MemoryStore):
-    """A store that changes the rows in the methods that every store has, and inherits `pending`."""
-
-    async def commit(self, writes):
-        def hidden(due):
-            return {name: row and row._replace(call=b"!" + row.call) for name, row in due.items()}
-
-        return await super().commit([dataclasses.replace(x, due=hidden(x.due)) for x in writes])
-
-    async def due(self, windows, now_ms):
-        pages = await super().due(windows, now_ms)
-        return [Page([x._replace(call=x.call[1:]) for x in rows], later) for rows, later in pages]
 
 
 @pytest.mark.slow_cases
@@ -69,7 +47,7 @@ async def test_only_the_senders_later_tells_wait_for_a_failing_one(box, store):
     assert ((await receiver.read())[3:], await stored(store)) == (numbered(301), [])
 
 
-@pytest.mark.parametrize("kind", [MemoryStore, Plain, Minimal, Encrypting])
+@pytest.mark.parametrize("kind", [MemoryStore, Plain])
 @pytest.mark.parametrize("between", ["nothing", "a move", "forgetting"])
 async def test_a_clock_that_goes_back_reorders_nothing(kind, between, monkeypatch):
     now = [1_000.0]
@@ -107,17 +85,6 @@ async def test_a_first_tell_that_only_its_saved_attempt_marks_wakes_the_next(
     await box.restart()
     await box.advance()
     assert await box.entity(Post, "b").read() == ["reminder", "first", "second"]
-
-
-async def test_a_store_without_serial_numbers_keeps_the_order_with_a_high_epoch():
-    async with Sandbox(Post, store=Plain(), partitions=1) as box:
-        await box.worker.stop()
-        resume_at(box.sidecar, 0, 1 << 50)  # as after the restore of a cluster
-        await box.restart()
-        FAULTS["0"] = OSError()
-        await box.entity(Post, "a").send("b", *numbered(3))
-        await box.advance()
-        assert await box.entity(Post, "b").read() == []
 
 
 @pytest.mark.slow

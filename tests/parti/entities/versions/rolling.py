@@ -59,7 +59,8 @@ class _Transport:
 class _StoreOfManyApplications(MemoryStore):
     """Records no releases, because the classes of two series would look like renames."""
 
-    releases = add_release = None
+    async def add_release(self, data):
+        pass
 
 
 class Cluster(Sandbox):

@@ -34,9 +34,7 @@ class DatabaseCheck:
 
         With `record`, a cluster that has no record yet gets this database's id.
         """
-        own = await self._common.optional.identity(self._cluster_id())
-        if not own:
-            return ""
+        own = await self._common.database.identity(self._cluster_id())
         async with Client(self._address()) as client:
             if record and (refusal := await _record(client, own)):
                 return refusal

@@ -42,17 +42,12 @@ class DatabaseHealth:
         self._common = common
         self._failing_commit = failing_commit
         self._first_check = first_check
-        # `identity` is the only call that a store must accept before it has taken a partition.
-        if not common.optional.has("identity"):
-            self.reached.set()
 
     async def run(self, address: str, attached_to: Callable[[], str]) -> None:
         """Check and report until cancelled. `attached_to` returns the cluster's id, if known."""
-        first_cluster_id = ""
-        if not self.reached.is_set():
-            first_cluster_id = await _cluster_id(address)
-            if not first_cluster_id:
-                self.reached.set()  # the worker attaches, and so raises the sidecar's refusal
+        first_cluster_id = await _cluster_id(address)
+        if not first_cluster_id:
+            self.reached.set()  # the worker attaches, and so raises the sidecar's refusal
         while True:
             if self.reached.is_set():
                 await asyncio.sleep(limits.TIDY_EVERY_S)
@@ -69,7 +64,7 @@ class DatabaseHealth:
         """Return why the database is unusable, or "". One stale connection is no outage."""
         for _ in range(2):
             try:
-                await self._common.ask(self._common.optional.identity(cluster_id))
+                await self._common.ask(self._common.database.identity(cluster_id))
                 if not self.reached.is_set():
                     await self._first_check()
             except DatabaseUnavailableError as error:

@@ -20,11 +20,9 @@ from parti.entities._runtime.database_errors import DatabaseUnavailableError
 from parti.entities._runtime.due.timetable import Timetable
 from parti.entities._runtime.indexed_receipts import IndexedReceipts
 from parti.entities._runtime.memory import Memory
-from parti.entities._runtime.receipts import Receipts
 from parti.entities._runtime.records import HeldPartition
 from parti.entities._runtime.saved_rows import SavedRows
 from parti.entities.stores import Fence, Taken
-from parti.entities.stores._receipt_rows import receipt_rows_of
 from parti_common.net.backoff import Backoff
 
 _COMMITS_MAX: Final = 1 << 40  # tokens that are further apart come from different takes
@@ -52,13 +50,12 @@ class HeldPartitions:
         self._takes = Batcher[Fence, Taken](common, lambda x: common.database.take(cluster_id(), x))
         # The tokens of takes that failed. One may arrive late, which is no loss of commits.
         self._unanswered = deque[int](maxlen=_UNANSWERED_TAKES_MAX)
-        self._fences = Batcher[Fence, list[Fence]](common, common.optional.stored_fences)
+        self._fences = Batcher[Fence, list[Fence]](common, common.database.stored_fences)
         self._database = database
         self._checks = Batcher[bool, str](common, lambda x: database.conflict(record=any(x)))
         self._retaking: dict[int, asyncio.Task[None]] = {}
         self._unavailable: dict[int, str] = {}
-        rows = receipt_rows_of(common.database)
-        self._rows = None if rows is None else SavedRows(common, rows, memory.trim)
+        self._rows = SavedRows(common, common.database.receipt_rows(), memory.trim)
 
     def of(self, partition: int) -> HeldPartition:
         """Return this worker's record of a partition; raise GiveBack while it does not hold it."""
@@ -119,8 +116,7 @@ class HeldPartitions:
         """Evict idle entities, verify the fences, and delete expired receipts everywhere."""
         now_ms = self._common.now_ms()
         self._memory.tidy()
-        if self._rows is not None:
-            self._rows.forget(now_ms)
+        self._rows.forget(now_ms)
         for held in self.held.values():
             held.receipts.forget(now_ms)
         if self.held:
@@ -131,7 +127,7 @@ class HeldPartitions:
     async def _verify(self) -> None:
         """Reload the partitions whose stored fence is not the one that the database confirmed."""
         confirmed = {held: held.fence for held in self.held.values()}
-        found = await self._common.ask(self._common.optional.stored_fences([*confirmed.values()]))
+        found = await self._common.ask(self._common.database.stored_fences([*confirmed.values()]))
         stored = {fence[:2]: fence for fence in found}
         for held, fence in confirmed.items():
             if not _is_current(stored.get(fence[:2]), fence):
@@ -178,16 +174,14 @@ class HeldPartitions:
         # database.
         if self._database.unconfirmed:
             await self._check_database(record=True)
-        serial, now_ms = taken.serial or fence.epoch, common.now_ms()
-        rows = self._rows
-        receipts = Receipts(common, fence) if rows is None else IndexedReceipts(common, fence, rows)
+        receipts, now_ms = IndexedReceipts(common, fence, self._rows), common.now_ms()
         try:
             await receipts.load(now_ms)
         except BaseException:
             receipts.clear()
             raise
         self.held[fence.partition] = HeldPartition(
-            fence, taken.buckets, receipts, now_ms, serial=serial
+            fence, taken.buckets, receipts, now_ms, serial=taken.serial
         )
         self.timetable.add(self.held[fence.partition])
         self.changed.set()

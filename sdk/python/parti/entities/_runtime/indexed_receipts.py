@@ -15,10 +15,16 @@ from parti.entities import _limits as limits
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.database_errors import DatabaseUnavailableError
 from parti.entities._runtime.packed_table import KEY_BYTES, PackedTable
-from parti.entities._runtime.receipts import ROWS, SLOT_MS, First, Receipt, Receipts, arguments_id
+from parti.entities._runtime.receipts import (
+    OVERHEAD_BYTES,
+    ROWS,
+    SLOT_MS,
+    First,
+    Receipt,
+    arguments_id,
+)
 from parti.entities._runtime.saved_rows import SavedRows
-from parti.entities.stores import Fence, Write
-from parti.entities.stores._receipt_rows import Page
+from parti.entities.stores import Fence, ReceiptPage, Write
 
 _ID_BYTES: Final = 8 + KEY_BYTES
 _KEY: Final = slice(8, _ID_BYTES)  # of an id; this hash covers the entity's key too
@@ -29,14 +35,14 @@ _WEIGHT_MAX: Final = 255
 _RECORD_BYTES: Final = 40  # with its share of a bucket
 
 
-class IndexedReceipts(Receipts):
-    """The receipts of a partition in a built-in store.
-
-    Only those without an answer, with which the entity host counts crashes, stay in `answers`.
-    """
+class IndexedReceipts:
+    """The receipts of one partition."""
 
     def __init__(self, common: Common, fence: Fence, rows: SavedRows) -> None:
-        super().__init__(common, fence)
+        # The receipts without an answer, by which the entity host counts crashes, and their slots.
+        self.markers: dict[bytes, int] = {}
+        self._common = common
+        self._fence = fence
         self._rows = rows
         # Begins the keys in the cache, whose rows from an earlier take a restore may have undone.
         self._take = fence.token.to_bytes(8)
@@ -48,9 +54,11 @@ class IndexedReceipts(Receipts):
         self._absent = b""  # the id that was missed last, which a turn looks up twice
 
     async def load(self, now_ms: int) -> None:
+        """Index the receipts of earlier owners, or raise DatabaseUnavailableError."""
         await self._rows.scan(self._fence, functools.partial(self._restore_page, now_ms))
 
     def first(self, name: bytes) -> First | None:
+        """Return the turn that has run under this id, if any. It may not be saved yet."""
         if name == self._absent:
             return None
         if answer := self._unsaved.get(name):
@@ -61,14 +69,16 @@ class IndexedReceipts(Receipts):
         return None
 
     def saving(self, receipts: Sequence[Receipt]) -> None:
+        """Add the receipts of an effect that waits for its commit."""
         self._absent = b""
         for name, answer, until_ms in receipts:
             if answer:
                 self._unsaved.setdefault(name, answer)
             else:
-                self.add(name, answer, until_ms)
+                self.markers.setdefault(name, until_ms // SLOT_MS)
 
     def saved(self, write: Write, receipts: Sequence[Receipt]) -> None:
+        """Note that a write has saved these receipts."""
         fence, data = write.fence, write.receipts
         place = _place(fence.modulus, fence.partition, self._rows.number_of(fence), data)
         self._index(receipts, place)
@@ -78,19 +88,20 @@ class IndexedReceipts(Receipts):
         self._count()
 
     def forget(self, now_ms: int) -> None:
-        super().forget(now_ms)
+        """Forget the receipts that have expired."""
         slot = now_ms // SLOT_MS
+        self.markers = {name: until for name, until in self.markers.items() if until >= slot}
         self._places.expire(slot)
         self._awaited = {name: one for name, one in self._awaited.items() if one[1] >= slot}
         self._count()
 
     def clear(self) -> None:
-        super().clear()
+        self.markers.clear()
         self._places = PackedTable()
         self._unsaved.clear()
         self._count()
 
-    def _restore_page(self, now_ms: int, modulus: int, partition: int, page: Page) -> None:
+    def _restore_page(self, now_ms: int, modulus: int, partition: int, page: ReceiptPage) -> None:
         if is_own := modulus == self._fence.modulus:
             self._places.reserve(len(page))
         for _, number, data in page:
@@ -110,7 +121,7 @@ class IndexedReceipts(Receipts):
             if len(name) == _ID_BYTES:
                 self._places.add(name[_KEY], place, until_ms // SLOT_MS)
             elif not answer:  # the hash of a turn's arguments stays in the row
-                self.add(name, answer, until_ms)
+                self.markers.setdefault(name, until_ms // SLOT_MS)
 
     async def _read(self, name: bytes, place: bytes, expiry: int, deadline_ms: int) -> First | None:
         modulus, partition, number, weight = _PLACE.unpack(place)
@@ -127,8 +138,11 @@ class IndexedReceipts(Receipts):
             return None
         return First(answers[name], answers.get(arguments_id(name), b""))
 
+    def _holds(self, name: bytes) -> bool:
+        return int.from_bytes(name[:8]) % self._fence.modulus == self._fence.partition
+
     def _count(self) -> None:
-        size_bytes = self._places.count * _RECORD_BYTES
+        size_bytes = self._places.count * _RECORD_BYTES + len(self.markers) * OVERHEAD_BYTES
         self._common.counts.receipt_bytes += size_bytes - self._index_bytes
         self._index_bytes = size_bytes
 

@@ -194,10 +194,10 @@ async def load_entries(common: Common, keys: Sequence[str], room_bytes: int) -> 
     ids: list[EntityId] = [(ENTRY_KIND, key) for key in keys]
     unsized = math.ceil((room_bytes + limits.LOG_READ_SLACK_BYTES) / limits.VALUE_BYTES_MAX)
     if len(ids) > unsized:
-        sizes = await common.entry_sizes.ask(ids) if common.optional.has("stored_sizes") else {}
+        sizes = await common.entry_sizes.ask(ids)
         ends = itertools.accumulate(sizes.get(name, limits.VALUE_BYTES_MAX) for name in ids)
         fitting = sum(end <= room_bytes for end in ends)
-        ids = ids[: fitting + 1 if sizes else unsized]
+        ids = ids[: fitting + 1]
     rows = await common.entries.ask(ids)
     return [rows.get(name) for name in ids]
 

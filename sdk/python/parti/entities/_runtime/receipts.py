@@ -1,16 +1,12 @@
-"""Remembers the answers of a partition's recent turns, so that a retry gets the first answer."""
+"""The ids and the stored form of receipts, by which a retry gets the first answer."""
 
-import asyncio
 import hashlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
 from xxhash import xxh3_64_digest
 
-from parti.entities import _limits as limits
 from parti.entities._model.wire import Call, Reader, pack
-from parti.entities._runtime.common import Common
-from parti.entities.stores import Fence, Write
 
 Receipt = tuple[bytes, bytes, int]  # id, answer, expiry in milliseconds
 
@@ -42,58 +38,3 @@ def arguments_id(name: bytes) -> bytes:
     The hash is a receipt of its own, because the stored form of a receipt has three items.
     """
     return name + b"a"
-
-
-class Receipts:
-    """Keeps a partition's answers in memory until they expire, which works with any `Store`."""
-
-    def __init__(self, common: Common, fence: Fence) -> None:
-        self.answers: dict[bytes, bytes] = {}
-        self._common = common
-        self._fence = fence
-        self._slots: dict[int, list[bytes]] = {}
-
-    async def load(self, now_ms: int) -> None:
-        """Read the receipts of earlier owners, or raise DatabaseUnavailableError."""
-        rows = await self._common.ask(self._common.database.receipts(self._fence, now_ms))
-        for number, row in enumerate(rows, 1):
-            for name, answer, until_ms in ROWS.unpack(row):
-                if until_ms > now_ms and self._holds(name):
-                    self.add(name, answer, until_ms)
-            if number % limits.BATCH_ITEMS_MAX == 0:
-                await asyncio.sleep(0)  # millions of answers would block the event loop
-
-    def first(self, name: bytes) -> First | None:
-        """Return the turn that has run under this id, if any. It may not be saved yet."""
-        answer = self.answers.get(name)
-        return None if answer is None else First(answer, self.answers.get(arguments_id(name), b""))
-
-    def add(self, name: bytes, answer: bytes, until_ms: int) -> None:
-        """Keep a receipt in memory, whether or not it gets saved."""
-        if name not in self.answers:
-            self.answers[name] = answer
-            self._slots.setdefault(until_ms // SLOT_MS, []).append(name)
-            self._common.counts.receipt_bytes += len(answer) + OVERHEAD_BYTES
-
-    def saving(self, receipts: Sequence[Receipt]) -> None:
-        """Add the receipts of an effect that waits for its commit."""
-        for receipt in receipts:
-            self.add(*receipt)
-
-    def saved(self, write: Write, receipts: Sequence[Receipt]) -> None:
-        """Note that a write has saved these receipts."""
-
-    def forget(self, now_ms: int) -> None:
-        """Forget the receipts that have expired."""
-        self._drop([slot for slot in self._slots if slot < now_ms // SLOT_MS])
-
-    def clear(self) -> None:
-        self._drop([*self._slots])
-
-    def _drop(self, slots: list[int]) -> None:
-        for slot in slots:
-            for name in self._slots.pop(slot):
-                self._common.counts.receipt_bytes -= len(self.answers.pop(name)) + OVERHEAD_BYTES
-
-    def _holds(self, name: bytes) -> bool:
-        return int.from_bytes(name[:8]) % self._fence.modulus == self._fence.partition

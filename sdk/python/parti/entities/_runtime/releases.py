@@ -52,8 +52,8 @@ class Releases:
     async def check(self) -> None:
         """Raise RenamedError for an unconverted change, or DatabaseUnavailableError."""
         common = self._common
-        if recorded := [*map(_decode, await common.ask(common.optional.releases()))]:
-            saved = await common.ask(common.optional.kinds())
+        if recorded := [*map(_decode, await common.ask(common.database.releases()))]:
+            saved = await common.ask(common.database.kinds())
             found = [*renames(self._own, recorded, saved)]
             # A version that has run must stay as it is: a new function could convert data twice.
             for name in sorted(self._kinds.keys() & {*saved}):
@@ -66,7 +66,7 @@ class Releases:
         """Add the release unless that is done. Call it only for the cluster's own database."""
         if not self._is_recorded:
             with contextlib.suppress(DatabaseUnavailableError):  # logged, and the caller retries
-                await self._common.ask(self._common.optional.add_release(_encode(self._own)))
+                await self._common.ask(self._common.database.add_release(_encode(self._own)))
                 self._is_recorded = True
 
 

@@ -12,14 +12,8 @@ from parti.entities import _limits as limits
 from parti.entities._runtime.batcher import Batcher
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.receipts import OVERHEAD_BYTES, ROWS
-from parti.entities.stores import Fence
-from parti.entities.stores._receipt_rows import (
-    BEFORE_ALL,
-    Page,
-    ReceiptRows,
-    RowId,
-    related_partitions,
-)
+from parti.entities.stores import Fence, ReceiptPage, ReceiptRows, RowId
+from parti.entities.stores._receipt_rows import BEFORE_ALL, related_partitions
 
 _CACHE_OVERHEAD_BYTES: Final = 320  # for each row
 # A larger row stays decoded after a repeat, because a replay repeats its other calls too.
@@ -35,11 +29,13 @@ class _Scan:
     """The progress of reading one partition's rows, which several partitions may have written."""
 
     after: deque[RowId]  # the last row read, of each writer that may have more
-    pages: deque[tuple[int, int, Page]] = field(default_factory=deque)  # read, but not yet used
+    pages: deque[tuple[int, int, ReceiptPage]] = field(
+        default_factory=deque
+    )  # read, but not yet used
 
 
 class SavedRows:
-    """A worker's access to the rows of a built-in store, in bounded memory."""
+    """A worker's access to the saved rows of receipts, in bounded memory."""
 
     def __init__(self, common: Common, store: ReceiptRows, make_room: Callable[[], None]) -> None:
         self._make_room = make_room
@@ -65,7 +61,7 @@ class SavedRows:
             return self._decoded(key, self._cache[key][0])
         return (await self._reads.ask((key, row, weight)))[key]
 
-    async def scan(self, fence: Fence, use: Callable[[int, int, Page], None]) -> None:
+    async def scan(self, fence: Fence, use: Callable[[int, int, ReceiptPage], None]) -> None:
         """Pass on each page of a partition's rows, after the modulus and partition that wrote it.
 
         The fence is set, so no row with this partition's keys is added between two pages.

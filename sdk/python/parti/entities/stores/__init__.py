@@ -6,8 +6,11 @@ is imported before it is used.
 A `Store` is the driver through which a worker reads and writes its database, and has nothing to do
 with the key-value store. To use another database, or to encrypt what is saved, implement `Store` or
 wrap a built-in one, and pass the object as the `store` of `EntityWorker`. It must save the kinds,
-versions and data that it is given without interpreting them. `OptionalMethods` says what each
-further method enables, and `keys` lets your own tools list entities page by page.
+versions and data that it is given without interpreting them, and honor every field of a `Write`.
+A worker refuses a store that lacks a method. `keys` lets your own tools list entities page by page.
+
+Users' data is in the `states`, `due`, `receipts` and `calls` of a `Write`. A store that encrypts
+them decrypts them in `load`, `due`, `pending`, `receipt_rows` and `kept`.
 
 The rules for fences are easy to get wrong, so run the tests that the built-in stores pass. Subclass
 `parti.entities.stores.testing.StoreContract`, and give it a fixture `store` with an empty database.
@@ -19,9 +22,10 @@ from parti.entities.stores._interface import (
     EntityFilter,
     EntityId,
     Fence,
-    FilteredWindow,
-    OptionalMethods,
     Page,
+    ReceiptPage,
+    ReceiptRows,
+    RowId,
     Saved,
     Store,
     StoreRefusedError,
@@ -39,9 +43,10 @@ __all__ = [
     "EntityFilter",
     "EntityId",
     "Fence",
-    "FilteredWindow",
-    "OptionalMethods",
     "Page",
+    "ReceiptPage",
+    "ReceiptRows",
+    "RowId",
     "Saved",
     "Store",
     "StoreRefusedError",

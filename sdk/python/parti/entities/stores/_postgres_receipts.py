@@ -7,8 +7,7 @@ The statements need no new routine, so they also serve a role that may not insta
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
-from parti.entities.stores._interface import Fence
-from parti.entities.stores._receipt_rows import Page, RowId
+from parti.entities.stores._interface import Fence, ReceiptPage, RowId
 
 _MODULI: Final = """
 WITH RECURSIVE seen (number) AS (
@@ -55,7 +54,7 @@ class PostgresRows:
 
     async def page(
         self, after: Sequence[RowId], now_ms: int, rows_max: int, bytes_max: int
-    ) -> Page:
+    ) -> ReceiptPage:
         (columns,) = await self._fetch(
             _PAGE, *zip(*after, strict=True), now_ms, rows_max, bytes_max
         )

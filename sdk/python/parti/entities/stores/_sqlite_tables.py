@@ -13,6 +13,7 @@ import json
 import sqlite3
 from collections.abc import Sequence
 from contextlib import closing
+from itertools import batched
 from typing import Any, Final
 
 from parti.entities._limits import VERSION_MAX
@@ -67,8 +68,7 @@ def copy_rows(
     names = ["version", *(quoted(name) for name, _, _ in columns)]
     old, new = (", ".join(f"{row}.{x}" for x in names) for row in ("t", "excluded"))
     width = len(names) + 1
-    step = _VARIABLES_MAX // width * width
-    for some in (values[start : start + step] for start in range(0, len(values), step)):
+    for some in batched(values, _VARIABLES_MAX // width * width, strict=False):
         marks = ",".join([f"({','.join('?' * width)})"] * (len(some) // width))
         statement = f"""INSERT INTO {quoted(table)} AS t (key, {", ".join(names)}) VALUES {marks}
             ON CONFLICT (key) DO UPDATE SET ({", ".join(names)}) = ({new})

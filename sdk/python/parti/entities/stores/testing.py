@@ -13,10 +13,11 @@ coroutines, so pytest needs a plugin that runs them, such as pytest-asyncio in i
 
 from typing import Final
 
+from parti.entities.stores._completeness import check_complete
 from parti.entities.stores._interface import (
     Due,
+    EntityFilter,
     Fence,
-    OptionalMethods,
     Page,
     Saved,
     Store,
@@ -25,16 +26,22 @@ from parti.entities.stores._interface import (
     revision_of,
     revision_to_check,
 )
+from parti.entities.stores._receipt_rows import BEFORE_ALL, related_partitions
 from parti.entities.stores._tell_sequences import FIRST_MS, PARKED_MS, links_of
 from parti_common.tasks import gather
 
 __all__ = ["StoreContract"]
 
 _KEYS: Final = ["'); DROP TABLE parti_entity; --", "NULL", "{}?$1", "é" * 512]
+_OWNERS: Final = (b"a" * 16, b"b" * 16)
 
 
 class StoreContract:
     """Checks the fences, atomic commits and queries on which the guarantees of entities rest."""
+
+    async def test_the_store_has_every_method(self, store: Store) -> None:
+        """A worker makes the same check at its start."""
+        check_complete(store)
 
     async def test_a_fenced_write_changes_nothing_and_does_not_fail_the_others(
         self, store: Store
@@ -48,15 +55,14 @@ class StoreContract:
         deletion = Write(lost, {("K", "b"): None}, {("K", "b", "n"): None})
         _expect(await store.commit([deletion]), set())
         await _expect_rows(store, ["b"])
-        _expect([await store.receipts(fence, 0) for fence in (lost, kept)], [[], [b"b"]])
+        _expect([await stored_receipts(store, fence) for fence in (lost, kept)], [[], [b"b"]])
+        _expect((await store.kept([_call_id("a"), _call_id("b")], 0)).keys(), {_call_id("b")})
 
     async def test_each_release_is_saved_once_and_the_latest_last(self, store: Store) -> None:
-        """A store without `releases` passes, too."""
-        optional = OptionalMethods.of(store)
+        """A worker compares its kinds with these, to refuse a rename."""
         for data in (b"a", b"b" * 10_000, b"a"):
-            await optional.add_release(data)
-        wanted = [b"b" * 10_000, b"a"] if optional.has("releases") else []
-        _expect(await optional.releases(), wanted)
+            await store.add_release(data)
+        _expect(await store.releases(), [b"b" * 10_000, b"a"])
 
     async def test_a_repeated_commit_does_not_bring_back_a_tell_that_has_run(
         self, store: Store
@@ -70,13 +76,11 @@ class StoreContract:
         await _expect_rows(store, [])
 
     async def test_stored_fences_show_each_commit(self, store: Store) -> None:
-        """The optional method `stored_fences` returns the current fences, and no missing one."""
-        optional, fence = OptionalMethods.of(store), Fence(2, 0, 1, 100)
-        if optional.has("stored_fences"):
-            await store.take("c", [fence])
-            await store.commit([_write(fence, "a")])
-            found = await optional.stored_fences([fence, Fence(2, 1, 1, 200)])
-            _expect(found, [Fence(2, 0, 1, 101)])
+        """`stored_fences` returns the current fences, and no missing one."""
+        fence = Fence(2, 0, 1, 100)
+        await store.take("c", [fence])
+        await store.commit([_write(fence, "a")])
+        _expect(await store.stored_fences([fence, Fence(2, 1, 1, 200)]), [Fence(2, 0, 1, 101)])
 
     async def test_concurrent_commits_with_one_token_apply_only_one(self, store: Store) -> None:
         """The comparison of the token and the write are one atomic step."""
@@ -102,8 +106,61 @@ class StoreContract:
         parent = Fence(2, 0, 1, 100)
         await store.take("c", [parent])
         await store.commit([_write(parent, "a")])
-        found = [await store.receipts(Fence(4, partition, 2, 0), 0) for partition in range(4)]
+        found = [await stored_receipts(store, Fence(4, partition, 2, 0)) for partition in range(4)]
         _expect(found, [[b"a"], [], [b"a"], []])
+
+    async def test_rows_of_receipts_are_read_by_number_and_in_pages(self, store: Store) -> None:
+        """A worker keeps only the numbers in memory. A page ends at either limit."""
+        rows, saved = store.receipt_rows(), []
+        await store.take("c", [Fence(1, 0, 1, 0)])
+        for token in range(5):
+            fence, data = Fence(1, 0, 1, token), bytes([token]) * 10
+            await store.commit([Write(fence, receipts=data, receipts_until_ms=5 if token else 1)])
+            saved.append((1, rows.number_of(fence), data))
+        _expect(await rows.moduli(), [1])
+        starts = [(2, 0, BEFORE_ALL), (1, 0, BEFORE_ALL)]
+        everything = await rows.page(starts, 0, 9, 999)
+        _expect([*everything], sorted(saved))
+        unexpired = sorted(saved[1:])
+        for rows_max, bytes_max, count in ((3, 999, 3), (9, 20, 2), (9, 1, 1), (9, 999, 4)):
+            _expect([*await rows.page(starts, 1, rows_max, bytes_max)], unexpired[:count])
+        _expect([*await rows.page([(2, 0, 0), (1, 0, unexpired[1][1])], 1, 9, 999)], unexpired[2:])
+        _, number, data = saved[2]
+        _expect(await rows.read([(1, 0, number), (1, 0, BEFORE_ALL)]), {(1, 0, number): data})
+
+    async def test_a_call_is_kept_until_it_expires(self, store: Store) -> None:
+        """Otherwise a late retry would run again. A new call may reuse an expired one's id."""
+        name, other = _call_id("a"), _call_id("b")
+        await store.take("c", [Fence(1, 0, 1, 0)])
+        await store.commit([_write(Fence(1, 0, 1, 0), "a")])
+        await store.prune(100)
+        _expect(await store.kept([name, other], 99), {name: (b"answer", b"hash")})
+        _expect(await store.kept([name], 100), {})
+        await store.commit([Write(Fence(1, 0, 1, 1), calls={name: (200, b"other", b"new")})])
+        _expect(await store.kept([name], 100), {name: (b"new", b"other")})
+        await store.prune(201)
+        _expect(await store.keeps_any(_OWNERS[0]), expected=False)
+
+    async def test_an_erasure_deletes_the_earlier_calls_of_its_owner(self, store: Store) -> None:
+        """The calls of the erasing write itself stay, as do those of other entities."""
+        old, other, new = _call_id("a"), _call_id("a", _OWNERS[1]), _call_id("b")
+        call = (100, b"hash", b"answer")
+        await store.take("c", [Fence(1, 0, 1, 0)])
+        await store.commit([Write(Fence(1, 0, 1, 0), calls={old: call, other: call})])
+        await store.commit([Write(Fence(1, 0, 1, 1), calls={new: call}, erased=[_OWNERS[0]])])
+        _expect((await store.kept([old, other, new], 0)).keys(), {other, new})
+        await store.commit([Write(Fence(1, 0, 1, 2), erased=[_OWNERS[1]])])
+        _expect([await store.keeps_any(owner) for owner in _OWNERS], [True, False])
+
+    async def test_a_write_whose_tell_is_missing_changes_nothing(self, store: Store) -> None:
+        """A restore has undone the turn that sent the tell, so its effect must not be saved."""
+        stored, missing = _tell(1, 1, 5), _tell(1, 2, 5)
+        await _save_due(store, [stored])
+        for name, saved in ((missing[:3], set()), (stored[:3], {1})):
+            write = Write(Fence(1, 0, 1, 1), {("K", "a"): Saved(1, b"x")}, {name: None})
+            write.tells.append(name)
+            _expect(await store.commit([write]), saved)
+            _expect(await store.keys("K"), ["a"] if saved else [])
 
     async def test_another_cluster_is_refused_until_it_adopts(self, store: Store) -> None:
         """Epochs of two clusters cannot be compared, so only one may use the database."""
@@ -116,12 +173,12 @@ class StoreContract:
         await _expect_take(store, new, "d", succeeds=True)
 
     async def test_a_write_on_a_stale_revision_changes_nothing(self, store: Store) -> None:
-        """This applies to a store that returns its states with `verbatim`."""
+        """`load` returns its states with `verbatim`, and changes them only with `_replace`."""
         await store.take("c", [Fence(1, 0, 1, 0)])
         await store.commit([_write(Fence(1, 0, 1, 0), "a")])
         current = revision_to_check((await store.load([("K", "a")]))["K", "a"])
         if current is None:
-            return
+            raise AssertionError("`load` returned a state without its revision: see `verbatim`")
         for revision, saved in ((revision_of(None), set()), (current, {1})):
             write = Write(Fence(1, 0, 1, 1), {("K", "a"): None}, revisions={("K", "a"): revision})
             _expect(await store.commit([write]), saved)
@@ -140,7 +197,22 @@ class StoreContract:
         _expect(await store.due([Window(0, 1, 0, 6, 10)], 9), [Page([], None)])
         for before_ms, left in ((100, len(_KEYS)), (101, 0)):
             await store.prune(before_ms)
-            _expect(len(await store.receipts(Fence(1, 0, 1, 0), 0)), left)
+            _expect(len(await stored_receipts(store, Fence(1, 0, 1, 0))), left)
+
+    async def test_a_page_respects_its_partition_filter_and_size(self, store: Store) -> None:
+        """One entity's backlog must neither hide the rows of others nor fill the memory."""
+        a, b, c = (_row(key)._replace(at_ms=5 + at, hash_low=at) for at, key in enumerate("abc"))
+        await _save_due(store, [a, b, c])
+        window = Window(0, 1, 0, 0, 10)
+        for query, page in (
+            (window._replace(modulus=2, partition=1), Page([b], None)),
+            (window._replace(bucket=1), Page([], None)),
+            (window._replace(rows_max=2), Page([a, b], None)),
+            (window._replace(filter=EntityFilter(only=("K", "b"))), Page([b], None)),
+            (window._replace(filter=EntityFilter(None, frozenset([a[:2]]))), Page([b, c], None)),
+            (window._replace(bytes_max=1), Page([a], b.at_ms)),
+        ):
+            _expect(await store.due([query], 9), [page])
 
     async def test_any_kind_and_version_is_saved(self, store: Store) -> None:
         """The entries of logs have a reserved kind, and their entities a version above 2^30."""
@@ -149,29 +221,34 @@ class StoreContract:
         await store.commit([Write(Fence(1, 0, 1, 0), {**states})])
         _expect(await store.load([*states]), states)
 
-    async def test_the_optional_methods_agree_with_what_is_saved(self, store: Store) -> None:
-        """Each of them is checked only if the store has it."""
-        optional = OptionalMethods.of(store)
+    async def test_kinds_sizes_and_pending_rows_agree_with_what_is_saved(
+        self, store: Store
+    ) -> None:
+        """A size may be larger than the state, as that of an encrypted one is."""
         await store.take("c", [Fence(1, 0, 1, 0)])
         for token, key in enumerate("abc"):
             await store.commit([_write(Fence(1, 0, 1, token), key)])
-        _expect(await optional.identity("c"), await optional.identity("c"))
-        if optional.has("kinds"):
-            _expect(await optional.kinds(), ["K"])
-        if optional.has("stored_sizes"):
-            _expect(
-                (await optional.stored_sizes([("K", "a"), ("K", "absent")])).keys(), {("K", "a")}
-            )
-        if optional.has("pending"):
-            _expect(await optional.pending("K", after=("a", "n"), limit=1), [_row("b")])
+        _expect(await store.kinds(), ["K"])
+        sizes = await store.stored_sizes([("K", "a"), ("K", "absent")])
+        _expect({name: size >= len(b"data") for name, size in sizes.items()}, {("K", "a"): True})
+        _expect(await store.pending("K", after=("a", "n"), limit=1), [_row("b")])
+        _expect(await store.pending("J", after=("", ""), limit=1), [])
+
+    async def test_the_identity_outlasts_connections_and_clusters(self, store: Store) -> None:
+        """It names the database, and not its owner."""
+        if not (identity := await store.identity("c")):
+            raise AssertionError("`identity` returned no id")
+        await store.take("c", [Fence(1, 0, 1, 0)])
+        await store.adopt("d")
+        await store.close()
+        _expect(await store.identity("d"), identity)
 
     async def test_the_numbers_of_takes_grow_also_across_an_adoption(self, store: Store) -> None:
-        """The optional `Taken.serial` orders the tells that a sender saves at different owners."""
+        """`Taken.serial` orders the tells that a sender saves at different owners."""
         numbers = [(await store.take("c", [Fence(1, 0, 9, token)])).serial for token in (1, 2)]
         await store.adopt("d")
         numbers.append((await store.take("d", [Fence(1, 0, 1, 3)])).serial)
-        if any(numbers):
-            _expect(numbers, sorted(set(numbers) - {0}))
+        _expect(numbers, sorted({x for x in numbers if 0 <= x < 1 << 40}))
 
     async def test_a_link_names_the_preceding_tell_of_the_same_sequence(self, store: Store) -> None:
         """This applies to a store that passes on the pages of a built-in one."""
@@ -185,19 +262,24 @@ class StoreContract:
     async def test_blocked_sequences_are_listed_and_those_without_a_leader_woken(
         self, store: Store
     ) -> None:
-        """The optional method `blocked_sequences` returns each sequence once, in pages."""
-        optional = OptionalMethods.of(store)
-        if not optional.has("blocked_sequences"):
-            return
+        """`blocked_sequences` returns each sequence once, in pages."""
         blocked = [_tell(1, 1, 9), _tell(1, 2, PARKED_MS), _tell(1, 3, PARKED_MS)]
         leaderless = [_tell(3, 5, PARKED_MS), _tell(3, 6, PARKED_MS)]
         await _save_due(store, [*blocked, _tell(2, 4, 9), *leaderless])
         after = ""
         for heads in ([blocked[0].name], [leaderless[0].name], []):
-            _expect([row.name for row in await optional.blocked_sequences([(0, after)], 1)], heads)
+            _expect([row.name for row in await store.blocked_sequences([(0, after)], 1)], heads)
             after = "".join(heads)
         (page,) = await store.due([Window(0, 1, 0, FIRST_MS, 10)], 5)
         _expect(page.rows, [leaderless[0]._replace(at_ms=FIRST_MS)])
+
+
+async def stored_receipts(store: Store, fence: Fence, now_ms: int = 0) -> list[bytes]:
+    """Return the unexpired receipts of all partitions that share keys with this one."""
+    rows = store.receipt_rows()
+    starts = [(*one, BEFORE_ALL) for one in related_partitions(fence, await rows.moduli())]
+    page = await rows.page(starts, now_ms, 1 << 30, 1 << 30) if starts else []
+    return [data for _, _, data in page]
 
 
 def _expect(found: object, expected: object) -> None:
@@ -233,4 +315,9 @@ async def _save_due(store: Store, rows: list[Due]) -> None:
 
 def _write(fence: Fence, key: str) -> Write:
     states: dict[tuple[str, str], Saved | None] = {("K", key): Saved(1, b"data")}
-    return Write(fence, states, {("K", key, "n"): _row(key)}, key.encode(), 100)
+    calls = {_call_id(key): (100, b"hash", b"answer")}
+    return Write(fence, states, {("K", key, "n"): _row(key)}, key.encode(), 100, calls=calls)
+
+
+def _call_id(key: str, owner: bytes = _OWNERS[0]) -> bytes:
+    return owner + key.encode()[:16].ljust(16)

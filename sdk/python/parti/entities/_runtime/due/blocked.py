@@ -50,7 +50,7 @@ async def _heads(common: Common, buckets: set[int]) -> dict[int, list[Due]]:
     after = [(bucket, "") for bucket in buckets]
     while after:
         page, after = after[:size], after[size:]
-        rows = await common.ask(common.optional.blocked_sequences(page, size))
+        rows = await common.ask(common.database.blocked_sequences(page, size))
         for row in rows:
             heads[row.bucket].append(row)
         full = (

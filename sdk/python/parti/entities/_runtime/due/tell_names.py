@@ -7,7 +7,6 @@ from xxhash import xxh3_64_hexdigest
 from parti.entities import _limits as limits
 from parti.entities._runtime.records import LoadedEntity
 
-_SERIALS: Final = 1 << 40  # an epoch, which stands in for a serial number, can be higher
 _NO_COUNT: Final = "0" * 12
 
 
@@ -25,7 +24,7 @@ class TellNames:
         sequence = xxh3_64_hexdigest(f"{own_kind}\0{own_key}\0{kind}\0{key}".encode())
         take, start, last = self._sequences.get(sequence) or (None, "", "")
         if take is not held.take:  # an earlier take may not have saved its last tell
-            start, last = f"~~{sequence}{held.serial % _SERIALS:010x}", _NO_COUNT
+            start, last = f"~~{sequence}{held.serial:010x}", _NO_COUNT
             if len(self._sequences) >= limits.SEQUENCES_REMEMBERED_MAX:
                 self._sequences.clear()
         self._count += 1

@@ -90,15 +90,12 @@ class TellSequences:
 
     def park(self, effect: Effect, queue: Queue, first: Due) -> None:
         """Let an effect park the queued tells behind their sequence's first."""
-        common, sequence = self._common, sequence_of(first.name)
+        sequence = sequence_of(first.name)
         self._ahead.pop(sequence, None)
-        # Only `blocked_sequences` would find parked tells whose leader was deleted by hand.
-        can_park = common.optional.has("blocked_sequences")
-        at_ms = PARKED_MS if can_park else common.now_ms() + limits.PARKED_AGAIN_MS
         later = (
             x for x in queue.rows.values() if x.name > first.name and x.name.startswith(sequence)
         )
-        rewrite(effect, [row._replace(at_ms=at_ms) for row in later])
+        rewrite(effect, [row._replace(at_ms=PARKED_MS) for row in later])
 
     async def following(self, row: Due) -> Due | None:
         """Return the next tell as its sequence's first, or None if polls find all that follow."""
