@@ -9,6 +9,7 @@ import msgspec
 from msgspec import Raw
 
 from parti.entities._hosting import (
+    DIGEST,
     Call,
     Plan,
     is_json_state,
@@ -17,6 +18,7 @@ from parti.entities._hosting import (
     to_json,
     value_as_json,
 )
+from parti_host import limits
 from parti_host.manifest import KindEntry, Mode
 
 OK = b'{"ok":'  # the start of a successful answer, and of a chunk
@@ -62,9 +64,10 @@ class RemoteMethod:
             return b"[%b]" % b",".join(value_as_json(one, title) for one in call.args)
         return one_line(b"[%b]" % b",".join(call.args))
 
-    def digest(self, arguments: bytes) -> bytes:
-        """Return the hash that the same arguments have in a JSON call."""
-        return json_digest(_items(arguments), {})
+    def digest(self, arguments: bytes, call: Call | Plan, /) -> bytes:
+        """Return the caller's digest, or the hash that the same arguments have in a JSON call."""
+        own = call.members.get(DIGEST, b"")[: limits.DIGEST_BYTES_MAX]
+        return own or json_digest(_items(arguments), {})
 
     def on_cancel(
         self, chunks: list[bytes], call: Call, *, msgpack: bool

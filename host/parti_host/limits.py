@@ -13,6 +13,7 @@ REQUEST_BYTES_TARGET: Final = 4 << 20  # a request accepts no further line once 
 # An answer holds a state and a result of 1 MiB each, and 16 MiB of reminders, tells and entries.
 LINE_BYTES_MAX: Final = 20 << 20
 READ_S_MAX: Final = 20.0  # a read of a log waits this long for the commits of earlier turns
+DIGEST_BYTES_MAX: Final = 32  # of the hash that a Python caller sends with arguments that have sets
 EXCERPT_BYTES: Final = 200  # how much of a wrong answer an error quotes
 
 # For remembered calls and the states of idle entities together. Of the default container's 512 MiB,

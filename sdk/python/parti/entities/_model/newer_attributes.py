@@ -23,32 +23,18 @@ from parti.entities._model.wire import NewerArgumentsError
 
 def at_defaults(value: Any) -> bytes:
     """Return the encoded names of the attributes that no object of a value has set, if any."""
-    return pack(sorted(names)) if (names := _unset(value)) else b""
+    return pack(sorted(names)) if (names := unset_names(value)) else b""
 
 
-def comparable(value: Any, data: bytes) -> bytes:
-    """Return a value's encoding with the names of its classes, and without its unset attributes.
-
-    It stays the same when a release adds an attribute with a constant default.
-    """
-
-    def without(node: Any) -> Any:
-        if isinstance(node, dict):
-            return {key: without(part) for key, part in node.items() if key not in names}
-        return [*map(without, node)] if isinstance(node, list) else node
-
-    classes, names = sorted({type(one).__name__ for one in objects_in(value)}), _unset(value)
-    return pack(classes) + pack(without(unpack(data)))
-
-
-def _unset(value: Any) -> set[str]:
+def unset_names(value: Any) -> set[str]:
+    """Return the keys of the fields that have their constant default throughout a value."""
     unset: set[str] = set()
     given: set[Any] = set()
     for one in objects_in(value):
         if isinstance(one, dict):
             given.update(one)
             continue
-        for name, key, default in _defaults(type(one)):
+        for name, key, default in constant_defaults(type(one)):
             is_default = default is not records.MISSING and same(getattr(one, name, None), default)
             (unset if is_default else given).add(key)
     return unset - given
@@ -100,7 +86,7 @@ def _is_positional(record: Any) -> bool:
 
 
 @per_class
-def _defaults(cls: Any) -> list[tuple[str, str, Any]]:
+def constant_defaults(cls: Any) -> list[tuple[str, str, Any]]:
     """Return the name, the key and the constant default or MISSING of each field of a record."""
     declared = (records.fields(cls) or {}).items()
     return [

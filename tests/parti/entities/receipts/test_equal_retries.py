@@ -1,0 +1,159 @@
+"""A retry is compared by what its caller has set, in calls and in unnamed reminders."""
+
+import dataclasses
+import itertools
+import re
+from typing import Any
+
+import attrs
+import msgspec
+import pydantic
+import pytest
+
+import parti
+from parti.entities._model import digests
+from parti.entities._model.kinds import kind_for
+from parti.entities.testing import Sandbox
+
+NUMBERS = itertools.count()
+# Both have one slot in a small hash table, so a set keeps the order in which they were added.
+UP, DOWN = (0, 8), (8, 0)
+
+
+def computed():
+    return next(NUMBERS)
+
+
+class Line(pydantic.BaseModel, frozen=True):
+    cents: int = 1
+    serial: int = pydantic.Field(default_factory=computed)
+
+
+class Order(pydantic.BaseModel, extra="allow"):
+    cents: int = 1
+    serial: int = pydantic.Field(default_factory=computed)
+    roles: set[int] = set()
+    groups: dict[int, frozenset[frozenset[int]]] = {}
+    lines: list[Line] = pydantic.Field(default_factory=list[Line])
+    first: Line = pydantic.Field(default_factory=Line)
+
+
+class Roles(pydantic.RootModel[set[int]]):
+    pass
+
+
+class Search(pydantic.BaseModel):
+    pattern: re.Pattern
+
+
+@dataclasses.dataclass(frozen=True)
+class Seat:
+    rows: frozenset[int]
+
+
+@attrs.define
+class Bag:
+    seats: set[Seat]
+
+
+class Row(msgspec.Struct, array_like=True):
+    roles: set[int]
+
+
+@dataclasses.dataclass
+class Ticket:
+    cents: int
+    serial: int = dataclasses.field(default_factory=computed)
+
+
+def edited(cents):
+    order = Order()
+    order.lines.append(Line(cents=cents))
+    return order
+
+
+def groups(order):
+    return {key: frozenset(frozenset([n, 16]) for n in order) for key in order}
+
+
+ORDER = Order(cents=5, lines=[Line()])
+# The annotation, the first argument, its retry, and another request.
+CASES = {
+    "computed default": (Order, Order(cents=5), Order(cents=5), Order(cents=6)),
+    "default that is set": (Order, Order(serial=-1), Order(serial=-1), Order(serial=-2)),
+    "default that is set once": (Order, Order(), Order(cents=1), Order(serial=-1)),
+    "nested default": (list[Order], [edited(2)], [edited(2)], []),
+    "edited default": (Order, edited(2), edited(2), edited(3)),
+    "read from a file": (Order, ORDER, Order.model_validate_json(ORDER.model_dump_json()), Order()),
+    "optional": (Order | None, None, None, Order()),
+    "untyped": (Any, {"a": Order()}, {"a": Order()}, {"a": Order(cents=2)}),
+    "extra": (Order, Order(a=1, b=2), Order(b=2, a=1), Order(a=1, b=3)),
+    "set": (Order, Order(roles=set(UP)), Order(roles=set(DOWN)), Order(roles={0})),
+    "nested sets": (Order, Order(groups=groups(UP)), Order(groups=groups(DOWN)), Order()),
+    "root": (Roles, Roles(set(UP)), Roles(set(DOWN)), Roles({8})),
+    "unsortable": (set[int | None], {*UP, None}, {*DOWN, None}, {*UP}),
+    "attrs": (Bag, Bag({Seat(frozenset(UP))}), Bag({Seat(frozenset(DOWN))}), Bag(set())),
+    "struct": (Row, Row(set(UP)), Row(set(DOWN)), Row({0})),
+    "pattern": (Search, Search(pattern="a"), Search(pattern="a"), Search(pattern="b")),
+    "list": (list[int], [*UP], [*UP], [*DOWN]),
+    "list of records": (list[Line], *([Line(cents=n) for n in x] for x in (UP, UP, DOWN))),
+    "field that is not sent": (Ticket, {"cents": 5}, {"cents": 5}, {"cents": 6}),
+    "field that is sent": (Ticket, Ticket(5, 1), Ticket(5, 1), Ticket(5, 2)),
+}
+
+
+def shop(hint):
+    class Shop(parti.Entity):
+        count: int = 0
+
+        async def buy(self, order: hint) -> int:
+            self.count += 1
+            return self.count
+
+        async def plan(self, case: str, which: int) -> None:
+            self.remind(Shop.buy, CASES[case][which], after=60)
+
+    return Shop
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("case", CASES)
+async def test_only_another_request_is_a_conflict(case):
+    hint, first, retry, other = CASES[case]
+    async with Sandbox(kind := shop(hint)) as box:
+        entity = box.entity(kind, "a", call_id="1")
+        assert [await entity.buy(first), await entity.buy(order=retry)] == [1, 1]
+        with pytest.raises(parti.NotExecuted) as refusal:
+            await entity.buy(other)
+        assert refusal.value.reason is parti.Reason.CONFLICT
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("case", CASES)
+async def test_only_another_unnamed_reminder_is_refused(case):
+    async with Sandbox(kind := shop(CASES[case][0])) as box:
+        entity = box.entity(kind, "a")
+        await entity.plan(case, 1)
+        await box.move("a")
+        await entity.plan(case, 2)
+        with pytest.raises(parti.HandlerFailed, match="other arguments"):
+            await entity.plan(case, 3)
+
+
+def test_the_two_orders_of_a_set_differ():
+    assert [*set(UP)] != [*set(DOWN)]
+
+
+async def test_a_release_may_add_a_field_with_a_computed_default():
+    old = pydantic.create_model("Order", cents=(int, 1))
+    async with Sandbox(older := shop(old)) as box:
+        assert await box.entity(older, "a", call_id="1").buy(old(cents=5)) == 1
+        await box.restart(newer := shop(Order))
+        assert await box.entity(older, "a", call_id="1").buy(old(cents=5)) == 1
+        assert await box.entity(newer, "a", call_id="1").buy(Order(cents=5)) == 1
+
+
+def test_a_digest_of_another_form_proves_nothing():
+    single, double = (kind_for(shop(x)).methods["buy"].digest(([1], {})) for x in (int, Any))
+    assert not digests.differ(single, double)
+    assert not digests.are_equal(single, double)
