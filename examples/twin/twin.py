@@ -31,8 +31,8 @@ class Device(parti.Entity):
     async def report(self, celsius: float) -> None:
         self.readings.append(celsius)
         self.remind(Device.fall_silent, after=SILENT_AFTER_S)  # replaces the last one
+        self.remind(Device.average, every=AVERAGE_EVERY_S)  # keeps its time
         if not self.online:
-            self.remind(Device.average, every=AVERAGE_EVERY_S)
             self._switch(online=True)
 
     async def average(self) -> None:

@@ -27,6 +27,7 @@ class Reminder(msgspec.Struct, frozen=True):
     every_ms: float | None = None
     cron: str | None = None
     timezone: str | None = None
+    restart: bool | None = None  # the application has chosen `at_ms`, even if it is a period away
 
 
 class Tell(msgspec.Struct, frozen=True):

@@ -40,10 +40,13 @@ def read_reminder(turn: Turn, reminder: Reminder, kind: RemoteKind, now_ms: int)
             raise ValueError("`timezone` needs `cron`, which excludes `at_ms` and `every_ms`")
         schedule = Cron.of(reminder.cron, reminder.timezone)
         plan = Plan("|".join((method, *schedule)), schedule.next_after(now_ms, now_ms)[1], args)
+        keeps_time = True
     else:
         at_ms, every_ms = _times_ms(reminder, now_ms)
         plan = Plan(method, at_ms, args, every_ms=every_ms)
-    add_reminder(turn, name, plan, unnamed=not reminder.name)
+        # The SDKs of 0.15 send the default time, one period from now. They round it up.
+        keeps_time = bool(every_ms) and 0 <= at_ms - now_ms - every_ms <= 1 and not reminder.restart
+    add_reminder(turn, name, plan, unnamed=not reminder.name, keeps_time=keeps_time)
 
 
 def _times_ms(reminder: Reminder, now_ms: int) -> tuple[int, int]:

@@ -8,7 +8,7 @@ from parti._limits import HEADERS_BYTES_MAX
 from parti.entities import _limits as limits
 from parti.entities._model.activity import Turn
 from parti.entities._model.storable import entity_key, within_limit
-from parti.entities._model.wire import Plan, pack
+from parti.entities._model.wire import PLANS, Plan, pack
 from parti_common.formats.trace_context import trace_headers
 
 
@@ -21,14 +21,29 @@ def add_tell(turn: Turn, kind: str, key: str, plan: Plan) -> None:
     turn.tells.append((kind, entity_key(key), _counted(turn, plan)))
 
 
-def add_reminder(turn: Turn, name: str, plan: Plan, *, unnamed: bool) -> None:
-    """Set a reminder, replacing the one of that name; raise ValueError if it is too large."""
-    plan.nonce = secrets.randbits(63)
-    data, earlier = _counted(turn, plan), turn.reminders.get(name)
-    is_cancelled = earlier is None and (turn.erases or name in turn.reminders)
-    if unnamed and not is_cancelled:
+def add_reminder(turn: Turn, name: str, plan: Plan, *, unnamed: bool, keeps_time: bool) -> None:
+    """Set a reminder, replacing the one of that name; raise ValueError if it is too large.
+
+    With `keeps_time`, it takes over the next time of that one, if both have the same schedule.
+    """
+    plan.nonce, earlier = secrets.randbits(63), turn.reminders.get(name)
+    is_first = not (turn.erases or name in turn.reminders)  # it replaces the stored one
+    continues = keeps_time and earlier and has_same_schedule(PLANS.unpack(earlier[1]), plan)
+    if continues and earlier:
+        plan.at_ms = earlier[0]
+    data = _counted(turn, plan)
+    if keeps_time and is_first:
+        turn.repeating |= {name}
+    elif turn.repeating and not continues:
+        turn.repeating -= {name}
+    if unnamed and (earlier or is_first):
         turn.unnamed = [*turn.unnamed, (name, plan, earlier[1] if earlier else None)]
     turn.reminders[name] = plan.at_ms, data
+
+
+def has_same_schedule(one: Plan, other: Plan) -> bool:
+    """Return whether two reminders have the same method, and the same period or cron schedule."""
+    return (one.method, one.every_ms) == (other.method, other.every_ms)
 
 
 def _counted(turn: Turn, plan: Plan) -> bytes:
