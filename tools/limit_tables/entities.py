@@ -171,6 +171,12 @@ ENTITIES = (
         "parti/entities/versions/test_tells.py::test_tells_above_the_limit_keep_their_order",
     ),
     row(
+        "Turns that a worker has run and remembers, because they wait for newer code",
+        f"{entities.WAITING_TURNS_MAX:,}",
+        "The least recently retried one is forgotten, so its next retry runs the method again.",
+        "parti/entities/test_waiting_turns.py::test_the_least_recently_retried_turn_is_forgotten",
+    ),
+    row(
         "The time for one call to the database",
         span(entities.DATABASE_CALL_S_MAX * 1000),
         "The worker logs a warning and tries again. A commit is still applied only once.",

@@ -6,12 +6,20 @@ from parti.entities._model import saved_fields
 from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.values.codec import Codec, Forms
 from parti.entities._model.values.located import objects_in
-from parti.entities._model.values.owners import Owners
+from parti.entities._model.values.owners import HasDefault, Owners
+from parti.entities._model.values.plain import pack
 from parti.entities._model.values.unions import names_in
 
 
 class UnknownFieldsError(TypeError):
-    """A turn would lose saved data that this code does not read. Newer code can run it."""
+    """A turn would lose saved data that this code does not read. Newer code can run it.
+
+    `saved` is a part of the entity's unknown data, which it has as long as it has that data.
+    """
+
+    def __init__(self, text: str, saved: bytes) -> None:
+        super().__init__(text)
+        self.saved = saved
 
 
 class UnknownFields:
@@ -20,6 +28,7 @@ class UnknownFields:
     def __init__(self, codec: StateCodec, values: Values, state: bytes, unknown: bytes) -> None:
         """`values` were decoded from `state`, and `unknown` is what `Loader.load` returned."""
         self._codec = codec
+        self.has_default: HasDefault = lambda _cls, _key, _value: False  # the runtime knows more
         self._before = saved_fields.split(state, codec.name)
         self._stored = saved_fields.split(unknown, codec.name)
         nested = [name for name in self._stored if name in codec.codecs]
@@ -49,11 +58,14 @@ class UnknownFields:
         forms = saved_fields.split(state, self._codec.name)
         kept = {name: one for name, one in self._stored.items() if name not in codecs}
         if self._objects:
-            if replaced := self._owners.replaced([self._entries, *(values[x] for x in codecs)]):
+            left = [self._entries, *(values[x] for x in codecs)]
+            if replaced := self._owners.replaced(left, self.has_default):
+                cls, key, value = replaced
                 raise UnknownFieldsError(
-                    f"the turn replaces a {replaced[0].__name__} of {self._codec.name} that has "
-                    f"the saved field `{replaced[1]!s:.80}`, which this code does not declare: "
-                    "deploy code that declares it, or edit the object in place"
+                    f"the turn replaces a {cls.__name__} of {self._codec.name} that has "
+                    f"the saved field `{key!s:.80}`, which this code does not declare: "
+                    "deploy code that declares it, or edit the object in place",
+                    pack(key) + pack(value),
                 )
             for name in codecs:
                 if found := self._with_unknown(name, values[name], forms[name]):
@@ -69,7 +81,8 @@ class UnknownFields:
         if name in self._unowned:
             raise UnknownFieldsError(
                 f"the turn changes {self._codec.name}.{name}, which has saved data that this code "
-                "does not declare: deploy code that declares it"
+                "does not declare: deploy code that declares it",
+                pack(name),
             )
         return self._with_owned(self._codec.codecs[name], value, forms)
 

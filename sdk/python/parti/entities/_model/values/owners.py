@@ -5,10 +5,11 @@ by identity when it begins, and writes the fields into the encodings of the same
 ends, wherever those are by then.
 
 A changed copy cannot be told from an unrelated object, because `replace` calls the constructor just
-as code does that makes an object's successor. So `replaced` reports both.
+as code does that makes an object's successor. So `replaced` reports both. A field that has the
+default of the code that declares it holds nothing, because that code reads the same without it.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -16,6 +17,9 @@ from parti.entities._model.values import exact, records
 from parti.entities._model.values.codec import Forms
 from parti.entities._model.values.located import in_exact, in_plain, objects_in
 from parti.entities._model.values.plain import pack, unpack
+
+# Gets a class, the key of a field that it lacks, and that field's decoded plain form.
+type HasDefault = Callable[[type, Any, Any], bool]
 
 
 @dataclass(slots=True)
@@ -25,6 +29,18 @@ class _Unknown:
     plain: dict[Any, Any] = field(default_factory=dict)
     exact: dict[Any, Any] = field(default_factory=dict)
     plain_in_exact: list[str] = field(default_factory=list)  # the key "p" of the exact form
+
+    def set_field(self, cls: type, has_default: HasDefault) -> tuple[Any, Any] | None:
+        """Return the key and the saved value of a field that does not have its default, if any."""
+        for key, value in self.plain.items():
+            if not has_default(cls, key, value):
+                return key, value
+        # The plain form may hide a difference, as that of a secret does. Its keys may be aliases.
+        for name, node in self.exact.items():
+            keys = [name] if name in self.plain else self.plain.keys() - self.exact.keys()
+            if not any(has_default(cls, key, _content(node)) for key in keys):
+                return name, node
+        return None
 
 
 class Owners:
@@ -46,8 +62,10 @@ class Owners:
                 unknown.exact = found
                 unknown.plain_in_exact = [key for key in node.get("p", ()) if key in found]
 
-    def replaced(self, values: Iterable[Any]) -> tuple[type, Any] | None:
-        """Return the class and an unknown field of an owner that a new object may have replaced.
+    def replaced(
+        self, values: Iterable[Any], has_default: HasDefault
+    ) -> tuple[type, Any, Any] | None:
+        """Return the class and a set field of an owner that a new object may have replaced.
 
         That is an owner which `values` lack, while they have a new object of its class.
         """
@@ -56,8 +74,8 @@ class Owners:
         for at, unknown in self._unknown.items():
             cls = type(self._before[at])
             related = (issubclass(x, cls) or issubclass(cls, x) for x in constructed)
-            if at not in present and any(related):
-                return cls, next(iter(unknown.plain or unknown.exact))
+            if at not in present and any(related) and (lost := unknown.set_field(cls, has_default)):
+                return cls, *lost
         return None
 
     def among(self, value: Any) -> list[Any]:
@@ -86,6 +104,18 @@ class Owners:
                 if plain := unknown.plain_in_exact if unknown.exact else [*unknown.plain]:
                     node["p"] = plain
         return pack(tree)
+
+
+def _content(node: Any) -> Any:
+    """Return a node of an exact form without its types, but with a record's other attributes."""
+    if isinstance(node, list):
+        return [*map(_content, node)]
+    if not isinstance(node, dict):
+        return node
+    if not isinstance(node["v"], dict):
+        return _content(node["v"])
+    parts = node["v"] | node.get("x", {}) if node["t"] == "record" else node["v"]
+    return {key: _content(part) for key, part in parts.items()}
 
 
 def _held(one: Any) -> dict[Any, Any]:
