@@ -23,6 +23,7 @@ from typing import Any
 from parti import _limits as limits
 from parti._errors import Reason, UnknownOutcome
 from parti._serving.assignment_state import SERVING, Assignment, Concurrency, State
+from parti._serving.callback_failures import CallbackFailures
 from parti._serving.handler import AsyncOnRevoked
 from parti._serving.health_checks import HealthChecks
 from parti._serving.intake import Intake, KeyCheck
@@ -67,6 +68,7 @@ class Ownership:
         self.tasks: set[asyncio.Task[None]] = set()
         self.callbacks = asyncio.Semaphore(limits.CALLBACKS_MAX)
         self.counts = WorkerCounts()
+        self.callback_failures = CallbackFailures(self.counts)
         # The cluster's id and partition count, as last reported by the sidecar.
         self.cluster_id = ""
         self.runs_application_code = True  # false in the entity host
@@ -126,7 +128,7 @@ class Assignments:
         credits_max: int,
         wake: Callable[[], None],
     ) -> None:
-        self.preparations = Preparations(ownership.prepare, ownership.counts, wake)
+        self.preparations = Preparations(ownership.prepare, ownership.callback_failures, wake)
         self.memory_outbox = MemoryOutbox(wake)
         self.by_partition: dict[int, Assignment] = {}
         self.closing = False
@@ -303,15 +305,10 @@ class Assignments:
             task = asyncio.current_task()
             if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
                 raise  # the worker cancelled it; this is not the callback's failure
-            self._ownership.counts.callback_failures += 1
             if not assignment.assigned:
                 assignment.error = text_of(error)
-            logger.exception(
-                "%s failed for partition %d, epoch %d",
-                name,
-                assignment.partition,
-                assignment.epoch,
-            )
+            where = f"partition {assignment.partition}, epoch {assignment.epoch}"
+            self._ownership.callback_failures.add(name, where, error)
             return False
         return True
 
