@@ -6,6 +6,7 @@ without running Python's hooks, so the id of the process with open channels is c
 """
 
 import gc
+import multiprocessing
 import os
 import time
 from collections.abc import Iterator
@@ -46,6 +47,14 @@ def check_process() -> None:
     """Raise RuntimeError in a process where gRPC cannot work."""
     if _state["inherited"] or _open_in - {os.getpid()}:
         raise RuntimeError(FORKED)
+
+
+def is_importing_main() -> bool:
+    """Return whether `multiprocessing` is importing the main module to prepare a new process.
+
+    It has no public name for this state. The flag is gone before the process's target runs.
+    """
+    return getattr(multiprocessing.current_process(), "_inheriting", False)
 
 
 def _before() -> None:
