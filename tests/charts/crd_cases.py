@@ -506,7 +506,19 @@ UPDATES = (
             ("an allowed change of a key", {"path": "/api", "cookie": "tenant"}, True, ""),
             ("the same header in lower case", {"path": "/api", "header": "x-tenant"}, False, ""),
             ("a route with a new path", {"path": "/v2", "header": "X-User"}, False, ""),
+            ("a route that becomes local", {"path": "/api", "local": True}, False, ""),
+            (
+                "another header in a route that is not local",
+                {"path": "/api", "header": "X-User", "local": False},
+                False,
+                "a route's key changes",
+            ),
         )
+    ),
+    Update(
+        "a key for a local route",
+        {**_GATEWAY, "gateway.routes": [{"path": "/api", "header": "X-Tenant"}]},
+        before={**_GATEWAY, "gateway.routes": [{"path": "/api", "local": True}]},
     ),
     Update("more pods", {"replicas": 5}),
     Update("another image", {"sidecar.image": "example/parti-sidecar:2"}),

@@ -17,6 +17,7 @@ from tests.parti_operator.rig import Rig
 
 API, MOVED = {"path": "/api", "header": "X-Tenant"}, {"path": "/api", "cookie": "tenant"}
 DOCS = {"path": "/docs/{key}"}
+PAGES = {"path": "/", "local": True}
 WAITS = 'curl -s "$PARTI_URL/wait-for-drain?begin=true"; nginx -s quit'
 
 
@@ -78,6 +79,9 @@ def test_a_new_fault_is_refused_and_a_running_one_is_named(before, after, refusa
         ([API, DOCS], [DOCS], [MOVED, DOCS], True),
         ([API, DOCS], [DOCS], [API, DOCS], False),
         ([DOCS], [DOCS], [MOVED, DOCS], False),
+        ([PAGES], [PAGES], [API, PAGES], False),
+        ([API, PAGES], [API, PAGES], [PAGES], False),
+        ([API, PAGES], [PAGES], [MOVED, PAGES], True),
         ([API], [MOVED], [MOVED, DOCS], False),  # a change that was allowed, or that 0.14 began
     ],
 )

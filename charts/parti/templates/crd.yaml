@@ -666,12 +666,13 @@ spec:
                         (has(self.allowKeyChange) && self.allowKeyChange) ||
                         self.routes.all(n, oldSelf.routes.all(o, o.path != n.path) ||
                         oldSelf.routes.exists(o, o.path == n.path &&
+                        ((has(o.local) && o.local) || (has(n.local) && n.local) ||
                         (has(o.header) && o.header != '') == (has(n.header) && n.header != '') &&
                         (has(o.query) && o.query != '') == (has(n.query) && n.query != '') &&
                         (has(o.cookie) && o.cookie != '') == (has(n.cookie) && n.cookie != '') &&
                         (!has(o.header) || !has(n.header) || o.header.lowerAscii() == n.header.lowerAscii()) &&
                         (!has(o.query) || !has(n.query) || o.query == n.query) &&
-                        (!has(o.cookie) || !has(n.cookie) || o.cookie == n.cookie)))
+                        (!has(o.cookie) || !has(n.cookie) || o.cookie == n.cookie))))
                       message: >-
                         a route's key changes, so old and new pods would send one key to two servers: use a
                         new path, or set gateway.allowKeyChange to true if no client uses this one now

@@ -2,6 +2,8 @@
 
 During a rolling update, old and new members would send such a request to different owners, so one
 document could be open at two servers. The operator and the sidecar share this rule.
+
+A local route has no key and no owner. So its path may get a key, and lose it in a rollback.
 """
 
 from collections.abc import Sequence
@@ -15,7 +17,9 @@ def key_change(old: Sequence[Route], new: Sequence[Route]) -> str:
     for first, second in product(old, new):
         path = _common_path(first, second)
         was, now = _match(old, path), _match(new, path)
-        if was is not None and now is not None and _key_source(was) != _key_source(now):
+        if was is None or now is None or was.local or now.local:
+            continue
+        if _key_source(was) != _key_source(now):
             return (
                 f"the key of /{'/'.join(path)} changes from {_key_source(was)} to"
                 f" {_key_source(now)}, so old and new members would send one key to two servers"
@@ -43,4 +47,4 @@ def _key_source(route: Route) -> str:
         return f"path segment {route.segments.index(KEY) + 1}"
     named = {"header": route.header.lower(), "query": route.query, "cookie": route.cookie}
     sources = (f"the {kind} {name}" for kind, name in named.items() if name)
-    return next(sources, "none" if route.local else "a minted one")
+    return next(sources, "a minted one")

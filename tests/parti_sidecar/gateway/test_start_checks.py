@@ -54,6 +54,12 @@ def test_a_member_changes_a_key_only_with_the_override(refusal, own):
     assert refusal(MOVED, *own, is_member=True) == ""
 
 
+def test_a_member_may_give_a_local_path_a_key_and_roll_that_back(refusal):
+    pages = '{"path": "/", "local": true}'
+    for routes in (pages, '{"path": "/docs/{key}"}, ' + pages, pages):
+        assert refusal(f"--gateway-routes=[{routes}]", SERVER, STATED, is_member=True) == ""
+
+
 def test_a_damaged_record_is_not_taken_for_unchanged_routes(refusal, tmp_path):
     (tmp_path / ROUTES_NAME).write_text("[{")
     assert "damaged" in refusal(API, SERVER, STATED, is_member=True)
