@@ -366,16 +366,15 @@ def test_a_key_that_is_confined_to_its_directory_or_to_writing_suffices(run, mon
     assert objects == {f"a/{NAME}": FILE}
 
 
-def test_only_a_valid_key_that_may_not_list_excuses_the_search_for_backups(monkeypatch):
+def test_a_key_that_may_not_list_cannot_show_that_no_backup_exists(monkeypatch):
     with strict(monkeypatch, [("carts.dump", b"x")]):
         assert locations.newest_in("s3://bucket/a") == ""
     with strict(monkeypatch, [backup_of("old", 2020), (NAME, FILE)]):
         assert locations.newest_in("s3://bucket/a") == f"s3://bucket/a/{NAME}"
-    with strict(monkeypatch, forbidden=["a/"]):
-        assert locations.newest_in("s3://bucket/a") is None
-    wrong_key = strict(monkeypatch, forbidden=["a/"], denial="SignatureDoesNotMatch")
-    with wrong_key, pytest.raises(BackupError, match="SignatureDoesNotMatch"):
-        locations.newest_in("s3://bucket/a")
+    for denial in ("AccessDenied", "SignatureDoesNotMatch"):
+        bucket = strict(monkeypatch, forbidden=["a/"], denial=denial)
+        with bucket, pytest.raises(BackupError, match=denial):
+            locations.newest_in("s3://bucket/a")
 
 
 def test_a_backup_that_is_listed_late_succeeds(run, monkeypatch):

@@ -28,8 +28,6 @@ from parti_common.formats.backups import Backup, BackupError, Summary
 _SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+]+)://(.*)", re.DOTALL)
 _SCHEMES: Final = ("s3", "gs", "az")
 _FILE_ENDINGS: Final = (".backup", ".gz")
-# The codes for a valid key that lacks a permission: that of S3 and Google, and that of Azure.
-_LACKS_PERMISSION: Final = ("(AccessDenied)", "(AuthorizationPermissionMismatch)")
 
 
 class Location(NamedTuple):
@@ -138,19 +136,14 @@ def is_empty(text: str) -> bool:
         return location.directory.is_empty() and _as_file(text) is None
 
 
-def newest_in(text: str) -> str | None:
+def newest_in(text: str) -> str:
     """Return the address of a directory's newest backup, or "" if it has none.
 
-    Return None if the key is valid but may not list. A wrong key is an error.
+    A directory that cannot be listed is an error, even if the key may only write.
     """
     directory = locate(text).directory if is_url(text) else DiskDirectory(Path(text))
     with _failing(f"cannot list {text}"):
-        try:
-            names = [] if directory.is_empty() else directory.names()
-        except PermissionError as error:
-            if any(code in str(error) for code in _LACKS_PERMISSION):
-                return None
-            raise
+        names = [] if directory.is_empty() else directory.names()
     newest = max(filter(backups.is_file_name, names), default="")
     return newest and directory.address(newest)
 

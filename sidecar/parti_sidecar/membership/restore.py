@@ -59,17 +59,14 @@ class BackupReader:
 
 
 def _refuse_beside_backups(location: str) -> None:
-    """Raise RestoreRefusedError unless the location has no backup, or the key may only write."""
+    """Raise RestoreRefusedError unless a listing shows that the location has no backup."""
     start_empty = "to start empty, add spec.backup after the cluster has started"
     try:
         newest = locations.newest_in(location)
     except BackupError as error:
         text = f"cannot tell whether a lost cluster has left backups: {error}; {start_empty}"
         raise RestoreRefusedError(text) from error
-    if newest is None:
-        text = "not looking for backups, because the key may not list them"
-        event(_log, text, level=logging.WARNING, location=location)
-    elif newest:
+    if newest:
         raise RestoreRefusedError(
             f"a new cluster would start empty beside the backup {newest}: set spec.restore to"
             " continue from it; to start empty, save elsewhere or move the backups away"
