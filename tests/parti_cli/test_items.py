@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections.abc import AsyncIterator
+from itertools import permutations, product
 from pathlib import Path
 
 import pytest
@@ -55,7 +56,7 @@ def test_yaml_keeps_text_that_looks_like_another_type() -> None:
 
 
 def test_names_with_punctuation_are_kept() -> None:
-    names = ["-5", "1. FC Basel", "Re: hello", "db:5432", "a = b", "<none>", "*.example"]
+    names = ["-5", "1. FC Basel", "Re: hello", "db:5432", "a = b", "a<b>", "*.example"]
     assert [item.name for item in read_items("\n".join([*names, '"- x"']))] == [*names, "- x"]
 
 
@@ -78,6 +79,29 @@ def test_one_column_of_a_spreadsheet(top: str) -> None:
     assert found == [ItemSpec('Hotel "Post"'), ItemSpec('27", black')]
 
 
+@pytest.mark.parametrize("separator", ",;\t|")
+def test_a_spreadsheet_gives_its_items_or_names_its_row_of_sums(separator: str) -> None:
+    tops = [[], [["Tenants"]], [["Tenants, 2026", ""], []], [["a"], ["# id", "name", "weight"]]]
+    items = [ItemSpec("<main>", 1200), ItemSpec("Müller, Inc.", 6), ItemSpec("sum")]
+    hints, ends, sums = ["", f"sep={separator}\n"], ["\n", "\r\n"], ["", "1206", "1207"]
+    for top, hint, end, total, order in product(tops, hints, ends, sums, [1, -1]):
+        rows = [["Name", "Weight"], ['"<main>"', "1200"], ['"Müller, Inc."', "6"], ["sum", ""]]
+        rows += [["TOTAL", total]] if total else []
+        text = hint + end.join(map(separator.join, [*top, *(row[::order] for row in rows)]))
+        if total:
+            with pytest.raises(ValueError, match=f"line {text.count('\n') + 1}: 'TOTAL' seems"):
+                read_items(text)
+        else:
+            assert read_items(text) == items, text
+
+
+def test_a_list_without_a_header_loses_no_line() -> None:
+    lines = {"Tenants": "Tenants", '"<main>"': "<main>", "total": "total", "# id,name,weight": ""}
+    for chosen in permutations(lines, 3):
+        found = [item.name for item in read_items("\n".join(chosen))]
+        assert found == [lines[each] for each in chosen if lines[each]]
+
+
 def test_a_name_on_each_line() -> None:
     found = read_items('# tenants\n a b \n\n"c, d"\n#general\n', weight=3)
     assert found == [ItemSpec("a b", 3), ItemSpec("c, d", 3), ItemSpec("#general", 3)]
@@ -92,9 +116,14 @@ def test_a_name_on_each_line() -> None:
         ("name,weight\na,1,5", "line 2 has more columns"),
         ("name;weight\na;1,000", "without separators, not '1,000'"),
         ("name;weight\na;1.000", "without separators"),
-        ("Tenants, 2026\n\nname,weight\na,2", "line 3 seems to be a header"),
+        ("a,2\nname,weight\nz,3", "line 1 seems to be a row above the header"),
+        ("acme\nname\nglobex", "line 2 seems to be a header"),
+        ("<html>\n<title>502, name</title>", "line 1 seems to be HTML"),
+        ("<pre>\nname,weight\na,2", "line 1 seems to be HTML"),
+        ("acme\n  <?xml?>", "line 2 seems to be HTML"),
+        ('name,weight\n"<a>",2\n<html>', "line 3 seems to be HTML"),
+        ("name,weight\na,1200\nb,6\nTotal,1206\n,", "line 4: 'Total' seems to be a row of sums"),
         ('#TYPE Tenant\n"Name"\n"a"', "line 2 seems to be a header"),
-        ("sep=;\nname;weight\na;2", "line 2 seems to be a header"),
         ("a\n'b'", "line 2 has quotes"),
         ("name;weight\na;1,5", "whole number"),
         ("name,weight\na,0", "line 2: the weight of 'a'"),
@@ -182,7 +211,10 @@ async def test_failures_name_their_cause(fake: FakeSidecar, tmp_path: Path) -> N
         ("name,\na,5\nb,6", "column 2 has no title and is left out\n"),
         (",name\neu,a\nus,b", "column 1 has no title and is left out\n"),
         (",name,\n0,a,\n1,b,", ""),
-        ("name,weight\na,2\nTotal,2", "'Total' counts as an item, but looks like a row of sums\n"),
+        ("x\nname,weight\na\nb", "the header is in line 2, and the text above it is left out\n"),
+        ("sep=,\nname,weight\na\nb", ""),
+        ("name,weight\nTotal,2\na,2", ""),
+        ("a\ntotal", ""),
         ("name,weight\na,2\nTotal,3", ""),
         ('["a", {"name": "b", "name": "b", "Name": "b", "data": {"x": 1, "X": 2}}]', ""),
     ],

@@ -16,6 +16,8 @@ from parti_common.text.yaml_records import is_yaml, read_yaml_records
 
 _SEPARATORS: Final = "\t;,|"
 _QUOTED_CELL: Final = re.compile(r'"((?:[^"]|"")+)"')
+_QUOTED_MARKUP: Final = re.compile(r'"(\s*<(?:[^"\n]|"")*)"')
+_SEPARATOR_HINT: Final = re.compile(r"sep=[;,|]*", re.IGNORECASE)  # Excel's; a tab is trimmed
 _SUM_LABELS: Final = frozenset({"total", "grand total", "sum"})
 
 Warn = Callable[[str], None]
@@ -49,6 +51,8 @@ def read_records(text: str, columns: frozenset[str], warn: Warn) -> Records:
         )
     if separator := _header_separator(first):
         return _table(text, separator, warn)
+    if (table := _table_below_title(text, columns, warn)) is not None:
+        return table
     return _names([(where, line) for where, line in lines if not _is_comment(line)])
 
 
@@ -82,12 +86,50 @@ def _is_comment(line: str) -> bool:
 
 
 def _without_leading_comments(text: str) -> str:
-    """Blank the comments and empty spreadsheet rows at the start, preserving line numbers."""
+    """Blank the comments, empty rows and `sep=` lines at the start, preserving line numbers."""
     lines = text.split("\n")
     for at, line in enumerate(map(trimmed, lines)):
-        if line.strip(_SEPARATORS) and not _is_comment(line):
+        if _has_content(line):
             return "\n" * at + "\n".join(lines[at:])
     return ""
+
+
+def _has_content(line: str) -> bool:
+    is_empty = not line.strip(_SEPARATORS)
+    return not (is_empty or _is_comment(line) or _SEPARATOR_HINT.fullmatch(line))
+
+
+def _table_below_title(text: str, columns: frozenset[str], warn: Warn) -> Records | None:
+    """Read the table from a header of several known columns on; return None without such a header.
+
+    The word "name" alone could be one of a list's names, which must not lose those above it.
+    """
+    lines = text.split("\n")
+    content = [line if _has_content(line) else "" for line in map(trimmed, lines)]
+    for at, line in enumerate(content):
+        _refuse_markup(f"line {at + 1}", line)
+        if not (separator := _header_separator(line)):
+            continue
+        titles = [_title(cell) for cell in line.split(separator)]
+        if len(columns.intersection(titles)) < 2:
+            return None
+        above = dict(zip(titles, map(_title, content[at - 1].split(separator)), strict=False))
+        if above.get("name") and above.get("weight", "").isdecimal():  # as in a sorted file
+            raise ValueError(
+                f"line {at} seems to be a row above the header: move the header to the top, or "
+                "begin a title with '# '"
+            )
+        warn(f"the header is in line {at + 1}, and the text above it is left out")
+        return _table("\n" * at + "\n".join(lines[at:]), separator, warn)
+    return None
+
+
+def _refuse_markup(where: str, name: str) -> None:
+    if name.startswith("<"):
+        raise ValueError(
+            f"{where} seems to be HTML or XML, such as an error page: {name[:60]!r}. Put a name "
+            "that begins with < in double quotes"
+        )
 
 
 def _is_space_aligned(first: str, second: str, columns: frozenset[str]) -> bool:
@@ -118,6 +160,7 @@ def _names(lines: list[tuple[str, str]]) -> Records:
         if cell := _QUOTED_CELL.fullmatch(line):
             yield where, trimmed(cell[1].replace('""', '"'))
             continue
+        _refuse_markup(where, line)
         if any(separator in line for separator in _SEPARATORS):
             raise ValueError(
                 f"{where} seems to have columns: begin the file with a header such as "
@@ -133,6 +176,7 @@ def _table(text: str, separator: str, warn: Warn) -> Records:
     reader = csv.reader(io.StringIO(text), delimiter=separator, skipinitialspace=True, strict=True)
     rows = filter(any, ([trimmed(cell) for cell in row] for row in reader))
     left_out: set[int] = set()
+    quoted = {trimmed(cell.replace('""', '"')) for cell in _QUOTED_MARKUP.findall(text)}
     try:
         titles = [_title(cell) for cell in next(rows)]
         if twice := [title for title in titles if title and titles.count(title) > 1]:
@@ -144,6 +188,8 @@ def _table(text: str, separator: str, warn: Warn) -> Records:
             fields = {title: cell for title, cell in zip(titles, row, strict=False) if cell}
             if fields.pop("", None):
                 left_out.update(_untitled_columns(titles, row))
+            if (name := fields.get("name", "")) not in quoted:
+                _refuse_markup(where, name)
             if "data" in fields:
                 fields["data"] = read_json(fields["data"], f"{where}: the data")
             yield where, fields
