@@ -11,7 +11,7 @@ from aiokafka.errors import KafkaError
 import parti
 from parti.feeds import SourceError
 from parti.kafka import KafkaTopic, _clients, _topic
-from tests.feeds.memory import Seen, dead_letter_of_first_record
+from tests.feeds.memory import Seen, dead_letter_of_first_record, stored
 from tests.support.relay import Relay
 from tests.support.waiting import eventually
 
@@ -95,6 +95,28 @@ async def test_only_compaction_explains_a_missing_record_at_the_position(
                 await anext(items)
         else:
             assert "DescribeConfigs" in (await anext(items)).text
+
+
+@pytest.mark.parametrize("unread", [0, 1])
+async def test_an_expired_marker_of_a_transaction_is_no_gap(kafka, sidecar, monkeypatch, unread):
+    monkeypatch.setattr(_topic, "IDLE_MS", 20_000)  # the worker stops before a fetch is empty
+    name, seen = await kafka.stream(), Seen()
+    async with AIOKafkaProducer(bootstrap_servers=kafka.address, transactional_id=name) as producer:
+
+        async def publish(value):
+            async with producer.transaction():
+                await producer.send(name, value, b"a")
+
+        await publish(b"1")
+        async with parti.Worker(seen, sidecar.address, sources=[kafka.source(name)]):
+            await seen.wait(1)
+        if unread:
+            await publish(b"lost")
+        await kafka.trim(name, 0)
+        await publish(b"2")
+    async with parti.Worker(seen, sidecar.address, sources=[kafka.source(name)]):
+        await stored(sidecar, lambda one: one.stopped or "2" in seen.texts)
+    assert seen.texts == (["1"] if unread else ["1", "2"])
 
 
 @pytest.mark.parametrize(("key", "value"), [(b"a", None), (None, b"\xff"), (b"", b"")])

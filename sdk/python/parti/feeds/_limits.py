@@ -21,6 +21,8 @@ COMMIT_S_MAX: Final = 5.0
 # Timeout of the final checkpoint commit after an abrupt loss of the partition, when the sidecar may
 # be gone.
 CUT_COMMIT_S_MAX: Final = 0.5
+# How long a reader that stops waits to learn how far it has seen a log that partitions share.
+FLUSH_S_MAX: Final = 1.0
 
 CALL_S_MAX: Final = 10.0  # the timeout of a call to a broker or the application's database
 # Interval for measuring a feed's lag and checking whether a user has set its position.

@@ -8,11 +8,16 @@ and parse them.
 """
 
 import abc
+import asyncio
+import logging
 
 from msgspec.structs import replace
 
+from parti.feeds import _limits as limits
 from parti.feeds._source import Source, SourceError
 from parti_common.formats.checkpoints import Checkpoint
+
+logger = logging.getLogger("parti.feeds")
 
 
 class PositionLostError(SourceError):
@@ -28,11 +33,30 @@ class ProvingSource(Source):
     async def with_proof(self, partition: int, position: str) -> str:
         """Return a position with a proof. Raise PositionLostError if the broker has lost it."""
 
+    async def flush(self, partition: int) -> None:
+        """Make each idle `read` of a partition yield how far it has seen the log, and wait for it.
+
+        A source needs this if its partitions share one log. Otherwise the next owner could not
+        tell the expired records of other partitions from its own.
+        """
+
 
 def without_proof(source: Source, position: str) -> str:
     if not isinstance(source, ProvingSource):
         return position
     return position.partition(source.proof_separator)[0]
+
+
+async def flush(source: Source, partition: int) -> None:
+    """Call `flush` briefly. If it fails, the position is only older than it could be."""
+    if isinstance(source, ProvingSource):
+        try:
+            async with asyncio.timeout(limits.FLUSH_S_MAX):
+                await source.flush(partition)
+        except Exception as error:  # noqa: BLE001 - any client error; the handover must go on
+            logger.info(
+                "feed %s: partition %d saves an older position: %r", source.name, partition, error
+            )
 
 
 async def proven(source: Source, partition: int, position: str) -> str:

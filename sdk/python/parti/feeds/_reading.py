@@ -21,7 +21,7 @@ from parti.feeds import _tasks as tasks
 from parti.feeds._commits import Claim, Commits
 from parti.feeds._crashes import CrashGuard, WorkerCrashedError, backoff_s
 from parti.feeds._feed import Feed, FeedMessage
-from parti.feeds._proofs import PositionLostError, proofs_apart, without_proof
+from parti.feeds._proofs import PositionLostError, flush, proofs_apart, without_proof
 from parti.feeds._reports import RecordCounts
 from parti.feeds._retries import FailureLog, describe
 from parti.feeds._source import Gap, Progress, Record, SourceError
@@ -106,7 +106,11 @@ class Reading:
         """Stop reading, wait for running handlers, and make the final commit."""
         self._window.closed = True
         try:
-            await tasks.end(self._tasks)
+            try:
+                if not self._owned.assignment.cut and not self._claim.lost.is_set():
+                    await flush(self._source, self._source_partition)
+            finally:
+                await tasks.end(self._tasks)
             await self._window.close()
             self._guard.closed()
             cut = self._owned.assignment.cut
@@ -196,7 +200,7 @@ class Reading:
         items = self._source.read(self._source_partition, window.read_until)
         async with contextlib.aclosing(items):
             async for item in items:
-                if window.closed:
+                if window.closed and not self._only_advances(item):
                     return
                 if isinstance(item, Gap) and self._stops_at(item):
                     await self._stop_at(item)
@@ -272,6 +276,9 @@ class Reading:
             position=without_proof(self._source, record.position),
             _record=record,
         )
+
+    def _only_advances(self, item: Record | Progress | Gap) -> bool:
+        return isinstance(item, Progress) or (isinstance(item, Gap) and not self._stops_at(item))
 
     def _stops_at(self, gap: Gap) -> bool:
         on_gap = self._feed.on_gap

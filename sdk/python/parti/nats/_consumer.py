@@ -25,8 +25,11 @@ HEARTBEAT_S: Final = 2.0
 SILENCE_S: Final = 5.0
 PULL_S: Final = 30.0
 UNUSED_S: Final = 10.0  # after this, the server deletes the consumer of a crashed worker
+PROBE_HEARTBEAT_S: Final = 0.005
 _ENVELOPE_BYTES: Final = 16 << 10  # subject and reply also count toward a pull's byte limit
 _NS: Final = 1_000_000_000
+_PULL: Final = ".pull"  # the endings of the reply subjects
+_PROBE: Final = ".probe"
 _CONSUMER_GONE: Final = ("Consumer Deleted", "Leadership Change", "Server Shutdown")
 
 
@@ -75,11 +78,12 @@ class Consumers:
             next_subject = self._server.subject("CONSUMER.MSG.NEXT", info["name"])
             pulls = Pulls(client, next_subject, after, info["config"])
             pulls.was_empty = not info["num_pending"]
-            subscription = await client.subscribe(pulls.inbox, cb=pulls.arrived)
+            subscription = await client.subscribe(f"{pulls.inbox}.*", cb=pulls.arrived)
             try:
                 with self._server.watching(next_subject, pulls.interrupted):
                     yield pulls
             finally:
+                pulls.end()
                 with contextlib.suppress(errors.Error):
                     await subscription.unsubscribe()
 
@@ -107,6 +111,9 @@ class Pulls:
         self.records_left = 0  # records that the current pull request may still deliver
         self.at_end = False  # the server's last message reported no pending records
         self.was_empty = False  # no record was pending when the consumer was created
+        self.was_idle = False  # a heartbeat has arrived during the current pull request
+        self._probed = False  # the answer to the last probe has been counted
+        self._flushed = asyncio.Event()  # the reader has passed that answer on, or has ended
         self._client = client
         self._subject = subject
         self._delivered = 0
@@ -134,18 +141,50 @@ class Pulls:
     def is_connected(self) -> bool:
         return bool(self._client.is_connected)
 
+    @property
+    def bytes_max(self) -> int:
+        """The size that no record exceeds, with its subject."""
+        return int(self._client.max_payload) + _ENVELOPE_BYTES
+
     async def pull(self) -> None:
-        self.records_left = self._batch
+        self.records_left, self.was_idle = self._batch, False
         request = {
             "batch": self.records_left,
             "max_bytes": max(limits.FETCH_BYTES_MAX, self._client.max_payload) + _ENVELOPE_BYTES,
             "expires": int(PULL_S * _NS),
             "idle_heartbeat": int(HEARTBEAT_S * _NS),
         }
-        await self._client.publish(self._subject, msgspec.json.encode(request), self.inbox)
+        await self._client.publish(self._subject, msgspec.json.encode(request), self.inbox + _PULL)
+
+    async def flush(self) -> None:
+        """Ask for a heartbeat now, and wait until the reader has passed it on.
+
+        The probe is a pull request that no record fits into. Unlike the consumer's info, it needs
+        no further permission, and its answer arrives in order with the deliveries.
+        """
+        is_quiet = self.at_end or (self.was_empty and not self._delivered)
+        if not is_quiet or not self.is_connected:
+            return
+        self._probed = False
+        self._flushed.clear()
+        request = {
+            "batch": 1,
+            "max_bytes": 1,
+            "expires": int(limits.FLUSH_S_MAX * _NS),
+            "idle_heartbeat": int(PROBE_HEARTBEAT_S * _NS),
+        }
+        await self._client.publish(self._subject, msgspec.json.encode(request), self.inbox + _PROBE)
+        await self._flushed.wait()
+
+    def end(self) -> None:
+        """Let `flush` return, now and later."""
+        self.at_end = self.was_empty = False
+        self._flushed.set()
 
     async def take(self) -> list[Msg]:
         """Wait for deliveries and status messages, and return all that have arrived."""
+        if self._probed:
+            self._flushed.set()
         if not self._arrived and not self._denial and self._client.is_connected:
             self._woken.clear()
             with contextlib.suppress(TimeoutError):
@@ -164,7 +203,10 @@ class Pulls:
         Raise ConsumerLostError if a delivery is missing or out of order.
         """
         if not message.reply:
-            self._status(message.headers or {})
+            if message.subject.endswith(_PROBE):
+                self._probe_status(message.headers or {})
+            else:
+                self._status(message.headers or {})
             return False
         tokens = message.reply.split(".")
         # Locate the sequence numbers in the reply subject, whose longer form also has a domain and
@@ -180,11 +222,19 @@ class Pulls:
         self.at_end = tokens[at + 3] == "0"
         return True
 
+    def _probe_status(self, headers: dict[str, str]) -> None:
+        if headers.get("Status") != "100":  # the probe has ended
+            self._probed = True
+        elif self.records_left and not self._probed:
+            # Between two pulls, the consumer may have skipped deleted records unnoticed.
+            self._status(headers)
+            self._probed = True
+
     def _status(self, headers: dict[str, str]) -> None:
         status, text = headers.get("Status"), headers.get("Description", "")
         if status == "100" and int(headers["Nats-Last-Consumer"]) == self._delivered:
             self.sequence = max(self.sequence, int(headers["Nats-Last-Stream"]))
-            self.at_end = self._answered = True
+            self.at_end = self.was_idle = self._answered = True
         elif text == "Batch Completed" and headers.get("Nats-Pending-Messages", "0") == "0":
             # Ignore this status, which follows the last record of a pull that has not used up its
             # bytes.

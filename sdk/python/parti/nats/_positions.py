@@ -100,16 +100,21 @@ def deleted_between(deleted: Sequence[int], after: int, until: int) -> Sequence[
     return deleted[bisect_right(deleted, after) : bisect_right(deleted, until)]
 
 
-def is_compaction(info: Mapping[str, Any], sequence: int, stored_ns: int) -> bool:
+def is_compaction(info: Mapping[str, Any], sequence: int, stored_ns: int, bytes_max: int) -> bool:
     """Return whether a stream replaces records, and its other limits have spared the unread ones.
 
-    Those follow `sequence`, and were stored after `stored_ns`, which is 0 if it is unknown.
+    Those follow `sequence`, have up to `bytes_max` each, and were stored after `stored_ns`, which
+    is 0 if it is unknown. NATS does not say why it deleted a record, nor how full a stream once
+    was. Deleting for `max_bytes` leaves a stream full, so one that is half empty counts as spared.
     """
-    config = info["config"]
+    config, state = info["config"], info["state"]
     replaces = config.get("max_msgs_per_subject", 0) > 0 or config.get("allow_rollup_hdrs")
+    unread = state["last_seq"] - sequence
     by_age = 0 < config.get("max_age", 0) <= nanoseconds(info["ts"]) - stored_ns
-    by_count = 0 < config.get("max_msgs", 0) < info["state"]["last_seq"] - sequence
-    return bool(replaces) and not (by_age or by_count or config.get("max_bytes", 0) > 0)
+    by_count = 0 < config.get("max_msgs", 0) < unread
+    by_size = 0 < config.get("max_bytes", 0) < min(unread * bytes_max, 2 * state["bytes"])
+    makes_room = config.get("discard") != "new"  # otherwise a full stream rejects new records
+    return bool(replaces) and not by_age and not (makes_room and (by_count or by_size))
 
 
 def stored_ns_of(position: str) -> int | None:
