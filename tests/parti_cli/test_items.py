@@ -120,6 +120,7 @@ def test_a_name_on_each_line() -> None:
         ("acme\nname\nglobex", "line 2 seems to be a header"),
         ("<html>\n<title>502, name</title>", "line 1 seems to be HTML"),
         ("<pre>\nname,weight\na,2", "line 1 seems to be HTML"),
+        ("```csv\nname,weight\na,2\n```", "line 1 seems to be HTML, XML or Markdown"),
         ("acme\n  <?xml?>", "line 2 seems to be HTML"),
         ('name,weight\n"<a>",2\n<html>', "line 3 seems to be HTML"),
         ("name,weight\na,1200\nb,6\nTotal,1206\n,", "line 4: 'Total' seems to be a row of sums"),

@@ -16,7 +16,7 @@ from parti_common.text.yaml_records import is_yaml, read_yaml_records
 
 _SEPARATORS: Final = "\t;,|"
 _QUOTED_CELL: Final = re.compile(r'"((?:[^"]|"")+)"')
-_QUOTED_MARKUP: Final = re.compile(r'"(\s*<(?:[^"\n]|"")*)"')
+_QUOTED_MARKUP: Final = re.compile(r'"(\s*[<`](?:[^"\n]|"")*)"')
 _SEPARATOR_HINT: Final = re.compile(r"sep=[;,|]*", re.IGNORECASE)  # Excel's; a tab is trimmed
 _SUM_LABELS: Final = frozenset({"total", "grand total", "sum"})
 
@@ -125,10 +125,10 @@ def _table_below_title(text: str, columns: frozenset[str], warn: Warn) -> Record
 
 
 def _refuse_markup(where: str, name: str) -> None:
-    if name.startswith("<"):
+    if name.startswith(("<", "```")):
         raise ValueError(
-            f"{where} seems to be HTML or XML, such as an error page: {name[:60]!r}. Put a name "
-            "that begins with < in double quotes"
+            f"{where} seems to be HTML, XML or Markdown, as in an error page: {name[:60]!r}. "
+            "If it is a name, put it in double quotes"
         )
 
 
