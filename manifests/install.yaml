@@ -365,14 +365,14 @@ spec:
                       fieldPath: .initContainers
                       reason: FieldValueForbidden
                     - rule: self.containers.all(c, !has(c.ports) || c.ports.all(p, p.containerPort < 5100
-                        || p.containerPort > 5104 || (has(p.protocol) && p.protocol != 'TCP')))
-                      message: ports 5100 to 5104 of the pod belong to the sidecar
+                        || p.containerPort > 5103 || (has(p.protocol) && p.protocol != 'TCP')))
+                      message: ports 5100 to 5103 of the pod belong to the sidecar
                       fieldPath: .containers
                       reason: FieldValueForbidden
                     - rule: '!has(self.initContainers) || self.initContainers.all(c, !has(c.ports) ||
-                        c.ports.all(p, p.containerPort < 5100 || p.containerPort > 5104 || (has(p.protocol)
+                        c.ports.all(p, p.containerPort < 5100 || p.containerPort > 5103 || (has(p.protocol)
                         && p.protocol != ''TCP'')))'
-                      message: ports 5100 to 5104 of the pod belong to the sidecar
+                      message: ports 5100 to 5103 of the pod belong to the sidecar
                       fieldPath: .initContainers
                       reason: FieldValueForbidden
                     - rule: '!has(self.volumes) || self.volumes.all(v, !v.name.startsWith(''parti-''))'
@@ -438,7 +438,7 @@ spec:
                             ports:
                               type: array
                               maxItems: 64
-                              description: Ports that the container listens on; 5100 to 5104 are taken.
+                              description: Ports that the container listens on; 5100 to 5103 are taken.
                               items:
                                 type: object
                                 required:
@@ -558,7 +558,7 @@ spec:
                             ports:
                               type: array
                               maxItems: 64
-                              description: Ports that the container listens on; 5100 to 5104 are taken.
+                              description: Ports that the container listens on; 5100 to 5103 are taken.
                               items:
                                 type: object
                                 required:
@@ -717,8 +717,8 @@ spec:
                     description: The server's port, which the sidecar calls at 127.0.0.1. Its container
                       gets it as PORT.
                     x-kubernetes-validations:
-                    - rule: self < 5100 || self > 5104
-                      message: ports 5100 to 5104 of the pod belong to the sidecar
+                    - rule: self < 5100 || self > 5103
+                      message: ports 5100 to 5103 of the pod belong to the sidecar
                   container:
                     type: string
                     minLength: 1
@@ -1128,8 +1128,7 @@ spec:
                     - time
                     - charges
                     description: 'What counts as load, for loadAware and the gauge parti_load: messages,
-                      time in handlers, or charges that the application reports. Not set means messages.
-                      Needs level 3.'
+                      time in handlers, or charges that the application reports. Not set means messages.'
                   weights:
                     type: array
                     maxItems: 32
@@ -1265,7 +1264,7 @@ spec:
                     maxLength: 16
                     pattern: ^([0-9]+(ms|s|m|h))+$
                     description: How long the owner of a moving partition keeps serving while it waits
-                      for long calls to end; not set means 5s. Needs level 3.
+                      for long calls to end; not set means 5s.
                     x-kubernetes-validations:
                     - rule: duration(self) <= duration('30m')
                       message: timeouts.patience must be at most 30m

@@ -13,7 +13,7 @@ from typing import Any
 Changes = Mapping[str, Any]
 
 _CONTAINER: Mapping[str, Any] = {"name": "app", "image": "example/orders:1"}
-_TAKEN_PORTS = "ports 5100 to 5104 of the pod belong to the sidecar"
+_TAKEN_PORTS = "ports 5100 to 5103 of the pod belong to the sidecar"
 _GATEWAY: Changes = {
     "gateway": {"port": 8080, "noStaleState": True, "routes": [{"path": "/docs/{key}"}]}
 }
@@ -462,7 +462,7 @@ REFUSED_BY_RULES = (
     ),
     Creation(
         "a port of the sidecar",
-        {"template.spec.containers": _with_port({"containerPort": 5104})},
+        {"template.spec.containers": _with_port({"containerPort": 5103})},
         _TAKEN_PORTS,
         by_rule=True,
     ),

@@ -74,6 +74,15 @@ LEVELS: Final = (
         (_DRIVERS + "a_member_below_the_level_is_refused_with_the_version_to_run",),
     ),
     Mutant(
+        "newest-level-without-wait",
+        "the level rises at once after an upgrade, so no rollback is possible",
+        "parti_shard/leader/level_upgrade.py",
+        "LevelUpgrade.remaining_wait_ms",
+        "if self.next_level <= self._oldest_level:",
+        "if self._table.level <= self._oldest_level:",
+        (_LEVEL_UPGRADE + "only_the_levels_above_the_oldest_have_a_wait",),
+    ),
+    Mutant(
         "level-wait-restarts",
         "a cluster that is deployed daily never rises",
         "parti_shard/leader/level_upgrade.py",

@@ -191,7 +191,7 @@ def limited(**variable):
 
 
 LARGE = {"store_bytes": 30 << 20}
-NEWER = {"level": 6, "version": "0.15.1"}
+NEWER = {"level": 7, "version": "0.16.1"}
 STOPPED = {"roll": {"stopped": {"pod": "orders-2", "cause": "CrashLoopBackOff"}}}
 
 
@@ -199,11 +199,11 @@ STOPPED = {"roll": {"stopped": {"pod": "orders-2", "cause": "CrashLoopBackOff"}}
 @pytest.mark.parametrize(
     ("summary", "spec", "status", "cause"),
     [
-        ({}, {"sidecar": {"image": "r.example:5000/sidecar:v0.13.2@sha256:0a"}}, {}, "0.13.2 can"),
-        ({}, {"sidecar": {"image": "sidecar:stable"}}, {"version": "0.13.0"}, "0.13.0 cannot"),
-        (NEWER, {}, {"version": "0.14.0"}, "needs 0.15"),
+        ({}, {"sidecar": {"image": "r.example:5000/sidecar:v0.14.2@sha256:0a"}}, {}, "0.14.2 can"),
+        ({}, {"sidecar": {"image": "sidecar:stable"}}, {"version": "0.14.0"}, "0.14.0 cannot"),
+        (NEWER, {}, {"version": "0.15.0"}, "needs 0.16"),
         (NEWER, {"sidecar": {"image": "sidecar:0.100.0"}}, {}, ""),
-        ({"level": 5, "version": "0.15.0"}, {"sidecar": {"image": "sidecar:0.14.0"}}, {}, ""),
+        ({"level": 6, "version": "0.16.0"}, {"sidecar": {"image": "sidecar:0.15.0"}}, {}, ""),
         (LARGE, limited(value="1048576"), {}, "kv_bytes_max is 1048576"),
         (LARGE, limited(value="30MiB"), {}, ""),
         (LARGE, limited(valueFrom={}), {}, "cannot tell"),

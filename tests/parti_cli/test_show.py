@@ -158,11 +158,9 @@ def test_members_and_stats_name_the_members_with_a_problem(run: Run, cluster: Fa
     assert "m1, m2: it rains" in run("stats").stdout
 
 
-def test_the_problems_of_an_older_member_are_unknown(
+def test_the_problems_of_a_member_that_was_not_asked_are_unknown(
     run: Run, run_json: RunJson, cluster: FakeCluster
 ) -> None:
     cluster.members[1].ClearField("health")
     assert [row["problems"] for row in run_json("members")] == [[], None, []]
     assert run("members").stderr.startswith("m2: problems unknown")
-    cluster.members[1].health.SetInParent()
-    assert run("members").stderr.startswith("m2: handler errors unknown")

@@ -118,7 +118,7 @@ def _status(member_id: int, role: str = "follower", term: int = 4, **more: Any) 
         partitions=64,
         partitions_free=4,
         partitions_revoking=2,
-        version="0.14.0",
+        version="0.15.0",
         policy=_policy_message(),
         **more,
     )

@@ -74,7 +74,7 @@ def test_port_names_fit_and_ports_are_distinct() -> None:
     )
     assert len(set(ports)) == len(ports)
     assert all(len(name) <= 15 for name in ports)  # the limit for a container port's name
-    assert sorted(names.SIDECAR_PORTS) == list(range(5100, 5105))
+    assert sorted(names.SIDECAR_PORTS) == list(range(5100, 5104))
 
 
 @pytest.mark.parametrize("word", [*names.EventReason, *names.ConditionType])

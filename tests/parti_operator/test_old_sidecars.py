@@ -7,8 +7,7 @@ import pytest
 
 from parti_operator.kube.api import POD, STATEFUL_SET
 from parti_operator.plan import plan
-from parti_operator.spec import InvalidSpecError
-from tests.parti_operator.defaults import NEW_IMAGE, cluster_spec
+from tests.parti_operator.defaults import NEW_IMAGE
 from tests.parti_operator.plan.observations import NOW_MS, member, pod, quiet, sidecar
 from tests.parti_operator.rig import Rig
 
@@ -25,14 +24,14 @@ def old_one(version):
     return {"orders-2": replace(sidecar(2), version=version)}
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.9.3", "0.13.0", "0.13.0.dev0"])
+@pytest.mark.parametrize("version", ["0.1.0", "0.9.3", "0.14.0", "0.14.0.dev0"])
 def test_one_old_sidecar_is_named_with_the_remedy(version):
     row = degraded(plan(with_version(version), NOW_MS).status)
     assert (row["status"], row["reason"]) == ("True", "UpgradeFirst")
-    assert all(words in row["message"] for words in ("orders-2", version, "0.14"))
+    assert all(words in row["message"] for words in ("orders-2", version, "0.15"))
 
 
-@pytest.mark.parametrize("version", ["0.14.0.dev0", "0.14.0", "0.15.1", "0.100.0", "1.0.0"])
+@pytest.mark.parametrize("version", ["0.15.0.dev0", "0.15.0", "0.16.1", "0.100.0", "1.0.0"])
 def test_a_supported_sidecar_is_not_refused(version):
     assert degraded(plan(with_version(version), NOW_MS).status)["status"] == "False"
 
@@ -45,7 +44,7 @@ def test_stored_versions_refuse_nothing():
 
 @pytest.mark.parametrize("is_running", [True, False])
 def test_the_refusal_outlasts_silent_sidecars_but_not_stopped_ones(is_running):
-    status = plan(with_version("0.13.0"), NOW_MS).status
+    status = plan(with_version("0.14.0"), NOW_MS).status
     pods = tuple(pod(ordinal, ready=is_running) for ordinal in range(3))
     silent = quiet(status=status, pods=pods, sidecars={}, view=False)
     assert (degraded(plan(silent, NOW_MS).status)["reason"] == "UpgradeFirst") == is_running
@@ -60,45 +59,14 @@ def test_an_old_cluster_keeps_its_pods_until_it_is_upgraded():
         rig.create()
         await rig.until(lambda: rig.is_settled(3), "ready")
         await run.end()
-        rig.sidecars.version = "0.13.0"
+        rig.sidecars.version = "0.14.0"
         before = str([*rig.kube.all(POD), *rig.kube.all(STATEFUL_SET)])
         rig.change(replicas=2)
         await rig.operator(image=NEW_IMAGE)
         await asyncio.sleep(100)
         assert str([*rig.kube.all(POD), *rig.kube.all(STATEFUL_SET)]) == before
         assert degraded(rig.status())["reason"] == "UpgradeFirst"
-        rig.sidecars.version = "0.14.0"
+        rig.sidecars.version = "0.15.0"
         await rig.until(lambda: rig.is_settled(2), "changed")
-
-    rig.play(script)
-
-
-@pytest.mark.parametrize("given", [{"value": "grpcio"}, {"valueFrom": {"configMapKeyRef": {}}}])
-def test_the_grpcio_peer_server_is_refused(given):
-    with pytest.raises(InvalidSpecError, match=r"env\[0\].*PARTI_PEER_SERVER"):
-        cluster_spec(sidecar={"env": [{"name": "PARTI_PEER_SERVER", **given}]})
-    cluster_spec(sidecar={"env": [{"name": "PARTI_PEER_SERVER", "value": "builtin"}]})
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("value", ["always", "Always"])
-def test_the_busy_rule_always_is_refused_and_the_pods_stay(value):
-    rig = Rig()
-
-    def busy_rule(given):
-        return {"env": [{"name": "PARTI_WORKER_BUSY_RULE", "value": given}]}
-
-    async def script():
-        run = await rig.operator()
-        rig.create(sidecar=busy_rule("prompt"))
-        await rig.until(lambda: rig.is_settled(3), "ready")
-        await run.end()
-        before = str([*rig.kube.all(POD), *rig.kube.all(STATEFUL_SET)])
-        rig.change(sidecar=busy_rule(value))
-        await rig.operator(image=NEW_IMAGE)
-        await asyncio.sleep(100)
-        assert str([*rig.kube.all(POD), *rig.kube.all(STATEFUL_SET)]) == before
-        assert degraded(rig.status())["reason"] == "InvalidSpec"
-        assert "PARTI_WORKER_BUSY_RULE" in degraded(rig.status())["message"]
 
     rig.play(script)

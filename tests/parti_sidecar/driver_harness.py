@@ -21,7 +21,7 @@ from parti_shard.member.member import Member
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.driver import driver as driver_module
 from parti_sidecar.driver.driver import Driver
-from parti_sidecar.membership import join
+from parti_sidecar.membership import initial_state, join
 from parti_sidecar.metrics.meters import Meters
 from parti_sidecar.process.supervisor import Supervisor
 from parti_sidecar.running.sidecar import Admission, Applicant
@@ -217,6 +217,7 @@ async def drivers(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarnes
         "PeerLinks",
         lambda sidecar, _router, _local: DirectLinks(harness, sidecar.me),
     )
+    monkeypatch.setattr(initial_state, "OLDEST_LEVEL", FAST.initial_level)  # or it would rise
     monkeypatch.setattr(join, "ask", harness.join)
     monkeypatch.setattr(join, "ROUND_AGAIN_LAST_MS", 20)
     try:

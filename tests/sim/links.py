@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from parti_common.version import VERSION
 from parti_proto import peer_pb2
 from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
@@ -84,6 +85,7 @@ class Link(ABC):
             self.member,
             local.address,
             level=local.level,
+            version=VERSION,
         )
         self._answers_at = server.driver.newest_level if server is not None else FIRST_LEVEL
         accept = partial(_accept, self.kind, handshake)

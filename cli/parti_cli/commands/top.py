@@ -95,7 +95,7 @@ def _show(reply: admin_pb2.GetTrafficReply, *, clear: bool) -> None:
         output.table(("slow key", "partition", "owner", "problem"), [*map(_slow, total.slow)])
     silent = ", ".join(each.name for each in reply.members if not each.traffic.measured_ms)
     if silent:
-        output.note(f"The totals omit {silent} (unreachable, or an older version).")
+        output.note(f"The totals omit {silent} (no reply).")
     for text in (*problem_lines(reply.members), *unreported_lines(reply.members)):
         output.note(text)
 

@@ -12,7 +12,7 @@ from parti_cli.errors import CliError
 from parti_cli.output import json_text
 from parti_cli.params.options import Settings
 from parti_common.entities.attempts import Attempts, Failure, failure_in
-from parti_common.formats.entity_calls import REPAIR_PREFIX, ROUTE_HEADER
+from parti_common.formats.entity_calls import ROUTE_HEADER
 from parti_proto import app_pb2
 from parti_proto.errors_pb2 import EXECUTED_NO, REASON_INVALID_ARGUMENT
 
@@ -20,7 +20,6 @@ __all__ = ["RefusedError", "ask", "inspect", "signature"]
 
 _NO_ENTITIES = "Do the workers of this cluster serve entities?"
 # How workers refuse an inspection or a repair that their release does not have.
-_OLDER_WORKER = ("not 'inspect'", "unknown field `log`", f"has no method '{REPAIR_PREFIX}")
 
 
 class RefusedError(CliError):
@@ -63,8 +62,7 @@ def ask(app: AppConnection, settings: Settings, key: str, payload: object) -> An
         raise CliError(f"{outcome.message} (it may have been executed)", is_unknown=True)
     if failure is not None:
         raise CliError(f"not executed: {failure.message}")
-    hint = "Update the workers." if any(x in answer["refused"] for x in _OLDER_WORKER) else ""
-    refused = RefusedError(f"refused: {answer['refused']}", hint=hint)
+    refused = RefusedError(f"refused: {answer['refused']}")
     refused.code = answer.get("code", "")
     raise refused
 

@@ -74,19 +74,9 @@ def problem_lines(members: Iterable[Reporter]) -> list[str]:
 
 
 def unreported_lines(members: Sequence[Reporter]) -> list[str]:
-    """Return the lines that name the members whose problems are wholly or partly unknown."""
+    """Return a line that names the members whose problems are unknown, if there are any."""
     unasked = [member.name for member in members if not member.HasField("health")]
-    older = [
-        member.name
-        for member in members
-        if member.HasField("health") and handler_errors(member) is None
-        if not has_problem(member, ProblemKind.NO_ANSWER)
-    ]
-    texts = {
-        "problems unknown (not asked)": unasked,
-        "handler errors unknown (an older version)": older,
-    }
-    return [f"{_listed(names)}: {text}" for text, names in texts.items() if names]
+    return [f"{_listed(unasked)}: problems unknown (not asked)"] if unasked else []
 
 
 def _listed(names: list[str]) -> str:

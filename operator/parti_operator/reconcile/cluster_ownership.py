@@ -8,7 +8,6 @@ cluster's owner, and other installations stand by:
 - If it names another operator, write our name to `status.claimedBy`. A live owner removes that at
   once, since it writes the whole status. If the claim is still there after `ANSWER_MS`, the owner
   is gone and we take over.
-- If our name keeps disappearing, an older operator without this protocol manages the cluster.
 
 A rejected claim is repeated after `AGAIN_MS`. The two fields are the only persistent state: a
 restarted operator simply claims again.
@@ -24,12 +23,8 @@ from parti_operator.kube.cache import ClusterKey
 ANSWER_MS = 60_000
 AGAIN_MS = 300_000
 SOON_MS = 100
-# Most times per `AGAIN_MS` that this operator writes its name into a cluster's status. More than
-# one is allowed, because a user's edit of the status may remove the name.
-MARKS_MAX = 3
 
 OPERATOR, CLAIMED_BY = "operator", "claimedBy"
-_UNKNOWN = "an older version"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,8 +41,6 @@ class _Attempts:
     """This process's recent attempts to become the owner of one PartiCluster."""
 
     uid: str
-    marks: int = 0
-    first_mark_ms: int = 0
     claimed_ms: int | None = None
 
 
@@ -58,7 +51,6 @@ class ClusterOwnership:
         self.name = name
         self.known: dict[ClusterKey, str] = {}  # the other operator, for each cluster it manages
         self._attempts: dict[ClusterKey, _Attempts] = {}
-        self._crd_lacks_field = False  # an old CRD drops status.operator
 
     def standby(
         self, key: ClusterKey, uid: str, status: Mapping[str, Any], now_ms: int
@@ -66,27 +58,21 @@ class ClusterOwnership:
         """Return None if this operator owns the cluster, otherwise how to stand by or claim it."""
         operator = status.get(OPERATOR, "")
         found = None
-        if operator != self.name and not self._crd_lacks_field:
+        if operator != self.name:
             attempts = self._attempts.get(key)
             if attempts is None or attempts.uid != uid:
                 attempts = self._attempts[key] = _Attempts(uid)
-            found = (
-                self._claim(attempts, status, now_ms) if operator else self._mark(attempts, now_ms)
-            )
+            mark = Standby(SOON_MS, write={OPERATOR: self.name})
+            found = self._claim(attempts, status, now_ms) if operator else mark
         if found is not None and found.other_operator:
             self.known[key] = found.other_operator
         elif found is None or OPERATOR in (found.write or ()):
             self.known.pop(key, None)
         return found
 
-    def written(self, patch: Mapping[str, Any], status: Mapping[str, Any]) -> None:
-        """Record from the resulting status whether the CRD stored the name that we patched in."""
-        self._crd_lacks_field = OPERATOR in patch and OPERATOR not in status
-
     def not_written(self, key: ClusterKey) -> None:
         """Take back an attempt whose write failed, so that it does not count as rejected."""
-        attempts = self._attempts[key]
-        attempts.marks, attempts.claimed_ms = max(0, attempts.marks - 1), None
+        self._attempts[key].claimed_ms = None
 
     def forget(self, key: ClusterKey) -> None:
         """Drop the state of a deleted PartiCluster."""
@@ -96,14 +82,6 @@ class ClusterOwnership:
     def signed(self, status: Mapping[str, Any]) -> dict[str, Any]:
         """Return the status with this operator as the owner and without any claim."""
         return {**unsigned(status), OPERATOR: self.name}
-
-    def _mark(self, attempts: _Attempts, now_ms: int) -> Standby:
-        if now_ms - attempts.first_mark_ms >= AGAIN_MS:
-            attempts.marks, attempts.first_mark_ms = 0, now_ms
-        if attempts.marks >= MARKS_MAX:
-            return Standby(attempts.first_mark_ms + AGAIN_MS - now_ms, other_operator=_UNKNOWN)
-        attempts.marks += 1
-        return Standby(SOON_MS, write={OPERATOR: self.name})
 
     def _claim(self, attempts: _Attempts, status: Mapping[str, Any], now_ms: int) -> Standby:
         waited_ms = AGAIN_MS if attempts.claimed_ms is None else now_ms - attempts.claimed_ms

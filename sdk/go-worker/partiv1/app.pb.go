@@ -2776,7 +2776,7 @@ type Lease struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	UntilBoottimeMs   uint64                 `protobuf:"varint,1,opt,name=until_boottime_ms,json=untilBoottimeMs,proto3" json:"until_boottime_ms,omitempty"`
 	WrittenBoottimeMs uint64                 `protobuf:"varint,20,opt,name=written_boottime_ms,json=writtenBoottimeMs,proto3" json:"written_boottime_ms,omitempty"`
-	// The cluster is at level 6, so an entity worker refuses the turns that shared methods call.
+	// Always true. Without it, an entity worker of 0.15 runs the turns that shared methods call.
 	SharedCallsOnly bool `protobuf:"varint,21,opt,name=shared_calls_only,json=sharedCallsOnly,proto3" json:"shared_calls_only,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

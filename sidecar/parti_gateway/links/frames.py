@@ -12,7 +12,7 @@ import msgspec
 VERSION: Final = 1
 LOCAL: Final = -1  # the partition of a request on a local route
 # GO_AWAY for this stream asks the origin to open no more streams, and to close the link when it is
-# empty. An origin of 0.14 drops the frame, and closes the link when the owner's session has ended.
+# empty.
 WHOLE_LINK: Final = 0
 
 # The features of a link.

@@ -2,7 +2,8 @@
 
 Members announce the newest level that they support when they connect. The leader raises the level
 by one when every member has an open session and supports the next level, and no older member has
-been present for `level_after_ms`. Until then, users can roll back to the previous version.
+been present for `level_after_ms`. Until then, users can roll back to the previous version. A level
+that the previous version supports too needs no wait.
 
 A leader change must not restart that wait, and at level 1 the log cannot hold new data. So the
 leader's frames carry the elapsed time, and the next leader continues from it. The wait restarts
@@ -12,7 +13,7 @@ only if all members stop at once.
 import msgspec
 
 from parti_shard.ids import MemberId
-from parti_shard.levels import program_for
+from parti_shard.levels import FIRST_LEVEL, program_for
 from parti_shard.senders import is_sender
 from parti_shard.state_machine.commands import Command, Raise
 from parti_shard.state_machine.table import Table
@@ -35,10 +36,18 @@ class Blocker(msgspec.Struct, frozen=True):
 class LevelUpgrade:
     """Tracks the wait for the next level on every member, and proposes the raise on the leader."""
 
-    def __init__(self, me: MemberId, table: Table, newest_level: int, after_ms: int) -> None:
+    def __init__(
+        self,
+        me: MemberId,
+        table: Table,
+        newest_level: int,
+        after_ms: int,
+        oldest_level: int = FIRST_LEVEL,
+    ) -> None:
         self.newest_level = newest_level  # The newest format level that this version supports.
         self._table = table
         self._after_ms = after_ms
+        self._oldest_level = oldest_level
         self._supported = {me: newest_level}
         self._able_since_ms: int | None = None  # since when all members support the next level
         self._counts_for = 0  # the level that `_able_since_ms` refers to
@@ -72,6 +81,8 @@ class LevelUpgrade:
 
     def remaining_wait_ms(self, now_ms: int) -> int:
         """Return the time until the level rises, provided that no older member appears."""
+        if self.next_level <= self._oldest_level:
+            return 0
         return max(0, self._after_ms - self.able_for_ms(now_ms))
 
     def blockers(self) -> list[Blocker]:

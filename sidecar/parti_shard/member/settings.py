@@ -5,6 +5,7 @@ import msgspec
 from parti_kv.limits import STORE_BYTES_MAX
 from parti_raft.replica.values import ReplicaLimits
 from parti_shard.leases.profile import Profile
+from parti_shard.levels import FIRST_LEVEL
 from parti_shard.limits import LEVEL_AFTER_MS, RouterLimits
 
 
@@ -22,3 +23,4 @@ class MemberSettings(msgspec.Struct, frozen=True):
     store_bytes_max: int = STORE_BYTES_MAX  # the store's size limit, applied when this member leads
     # How long all members must support a new format level before the cluster uses it.
     level_after_ms: int = LEVEL_AFTER_MS
+    oldest_level: int = FIRST_LEVEL  # the cluster rises to this level without that wait

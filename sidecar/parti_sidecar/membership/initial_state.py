@@ -11,6 +11,7 @@ from parti_raft.types import ConfState, HardState, LogIndex, Snapshot, Term
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import NO_MEMBER
 from parti_shard.leases.profile import Profile
+from parti_shard.levels import OLDEST_LEVEL
 from parti_shard.member.settings import MemberSettings
 from parti_shard.state_machine.cluster_machine import snapshot_head
 from parti_shard.state_machine.commands import NewMember
@@ -117,4 +118,5 @@ def member_settings(config: SidecarConfig, advertised: str) -> MemberSettings:
         removal_grace_ms=config.removal_grace_ms,
         store_bytes_max=config.kv_bytes_max,
         level_after_ms=config.level_after_ms,
+        oldest_level=OLDEST_LEVEL,
     )

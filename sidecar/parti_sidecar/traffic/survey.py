@@ -11,7 +11,7 @@ from typing import Final
 
 from parti_common.text.problems import unanswered
 from parti_proto import admin_pb2
-from parti_shard.errors import PartiError, Reason
+from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId
 from parti_sidecar.app_api.table_messages import member_name, table_of
 from parti_sidecar.peer_api.member_calls import ASK_TIMEOUT_S, CALLS_AT_ONCE, call_member
@@ -112,9 +112,8 @@ class Survey:
                     admin_pb2.GetTrafficReply,
                     ASK_TIMEOUT_S,
                 )
-        except PartiError as error:
-            too_old = error.failure.reason is Reason.PROTOCOL_VERSION  # it lacks the method
-            return self._unknown(member) if too_old else self._silent(member)
+        except PartiError:
+            return self._silent(member)
         # Another member may now have this address, so check the id.
         own = (each for each in reply.members if each.member_id == member)
         return next(own, self._silent(member))

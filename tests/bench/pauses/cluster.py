@@ -27,7 +27,7 @@ PARTITIONS_EACH = 21
 CALL_TIMEOUT_S = 5
 POLL_S = 0.2
 SETTLED_POLLS = 3
-PORTS = ("APP", "PEER", "PEER_STREAM", "GATEWAY_LINK", "ADMIN", "HTTP", "GATEWAY", "HOST_HTTP")
+PORTS = ("APP", "PEER", "GATEWAY_LINK", "ADMIN", "HTTP", "GATEWAY", "HOST_HTTP")
 LEARNER = 'raft_role{role="learner"}'
 APPLICATION = (sys.executable, "-m", "tests.bench.pauses.application")
 

@@ -80,7 +80,7 @@ def test_a_users_hook_and_default_container_are_kept() -> None:
     assert "PARTI_DRAIN_TOKEN" not in sidecar_variables(made)
 
 
-@pytest.mark.parametrize("image", ["sidecar:0.14.0", "sidecar:latest", "sidecar@sha256:10"])
+@pytest.mark.parametrize("image", ["sidecar:0.15.0", "sidecar:latest", "sidecar@sha256:10"])
 def test_a_pinned_image_changes_nothing_else_in_the_pod(image) -> None:
     usual = newest(cluster_spec(http=HTTP))
     usual["spec"]["initContainers"][0]["image"] = image

@@ -147,7 +147,7 @@ def test_the_policy_closes_the_server_and_no_other_port_of_the_application(serve
     validate(policy)
     near = {1, 2, 65_535, server - 1, server, server + 1, *range(5098, 5110)} - {0, 65_536}
     closed = {port for port in near if not admits(policy, port)}
-    assert closed == {server, 5100, 5101, 5102, 5104, 5105}
+    assert closed == {server, 5100, 5101, 5102, 5105}
     assert [admits(policy, server, labels) for labels in (MEMBER, SENDER)] == [False, False]
     assert [admits(policy, 5105, labels) for labels in (MEMBER, SENDER)] == [True, True]
     assert not admits(policy, 5105, MEMBER, same_namespace=False)

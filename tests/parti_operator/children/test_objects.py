@@ -164,7 +164,7 @@ def allowed(port: int, protocol: str, source: str) -> bool:
         (5101, "TCP", ["member"]),
         (5102, "TCP", ["member", "operator"]),
         (5103, "TCP", ["member", "operator", "other"]),
-        (5104, "TCP", []),
+        (5104, "TCP", ["member", "operator", "other"]),
         (5099, "TCP", ["member", "operator", "other"]),
         (5105, "TCP", ["member", "operator", "other"]),
         (1, "TCP", ["member", "operator", "other"]),

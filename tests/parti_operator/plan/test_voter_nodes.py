@@ -24,12 +24,12 @@ class Zoned(Harness):
         return replace(seen, nodes=nodes)
 
 
-def crowded(replicas, zones, level=5):
+def crowded(replicas, zones):
     """Return a settled cluster after a node's drain has moved a voter to another voter's node."""
     harness = Zoned(replicas=replicas)
     harness.zones = zones
     settle(harness)
-    for member in harness.cluster.members.values() if level >= 5 else ():
+    for member in harness.cluster.members.values():
         member.node = ""
     first, second, _ = (int(voter.name[-1]) for voter in harness.cluster.voters())
     harness.pods[second].node = harness.claims[second].node = harness.pods[first].node
@@ -39,15 +39,22 @@ def crowded(replicas, zones, level=5):
 
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("zones", [None, "    ", "aaaa", "aabb", "aaab", "abcd"], ids=repr)
-@pytest.mark.parametrize("level", [4, 5])
-def test_a_vote_moves_to_a_learner_on_another_node(zones, level):
-    harness = crowded(4, zones, level)
+def test_a_vote_moves_to_a_learner_on_another_node(zones):
+    harness = crowded(4, zones)
     nodes = {harness.pods[int(voter.name[-1])].node for voter in harness.cluster.voters()}
     assert (len(nodes), harness.status.get("warnings")) == (3, None)
     for member in harness.cluster.members.values():
         node = harness.pods[int(member.name[-1])].node
-        assert member.node == (node if level >= 5 else None)
+        assert member.node == node
         assert member.zone == (zones or "    ")[int(node[-1])].strip()
+
+
+def test_a_zone_that_was_stored_in_place_of_a_node_is_replaced():
+    harness = crowded(4, None)
+    for member in harness.cluster.members.values():
+        member.zone = f"node:{member.node}"
+    settle(harness)
+    assert {member.zone for member in harness.cluster.members.values()} == {""}
 
 
 def test_without_a_learner_the_status_names_the_voters_and_their_node():

@@ -148,7 +148,7 @@ def _sidecar(member_id: int) -> SidecarSeen:
         commit_index=1,
         apply_lag=0,
         partitions_owned=0,
-        version="0.14.0",
+        version="0.15.0",
     )
 
 

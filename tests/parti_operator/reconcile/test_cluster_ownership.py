@@ -5,15 +5,13 @@ from typing import Any
 
 import pytest
 
-from parti_operator.kube.api import EVENT, PARTI_CLUSTER, STATEFUL_SET
+from parti_operator.kube.api import EVENT, STATEFUL_SET
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.reconcile.cluster_ownership import (
     AGAIN_MS,
     ANSWER_MS,
-    MARKS_MAX,
     ClusterOwnership,
 )
-from tests.parti_operator.memory_kube import Call
 from tests.parti_operator.rig import Rig
 
 ORDERS = ClusterKey("shop", "orders")
@@ -123,26 +121,6 @@ def test_an_operator_that_outlives_the_first_takes_over_later() -> None:
     rig.play(script)
 
 
-def test_an_old_operator_without_the_ownership_protocol_is_detected() -> None:
-    """It writes the whole status, which removes `status.operator`."""
-    rig = Rig()
-
-    def wipe(call: Call) -> None:
-        if call.moment == "after" and call.verb == "merge" and call.kind == PARTI_CLUSTER:
-            rig.kube.edit(PARTI_CLUSTER, "shop", "orders", {"status": {"operator": None}})
-
-    async def script() -> None:
-        rig.create()
-        rig.kube.rules.append(wipe)
-        run = await rig.operator()
-        await rig.until(lambda: bool(run.ownership.known), "noticed", within_s=30)
-        assert run.ownership.known == {ORDERS: "an older version"}
-        assert not list(rig.kube.all(STATEFUL_SET))
-        await run.end()
-
-    rig.play(script)
-
-
 # --- single decisions
 
 
@@ -150,21 +128,11 @@ def stand(ownership: ClusterOwnership, status: dict[str, Any], now_ms: int, uid:
     return ownership.standby(ORDERS, uid, status, now_ms)
 
 
-def test_an_old_crd_without_the_operator_field_blocks_nothing() -> None:
-    ownership = ClusterOwnership("me")
-    first = stand(ownership, {}, 0)
-    assert first.write == {"operator": "me"}
-    ownership.written(first.write, {"phase": "Ready"})
-    assert stand(ownership, {}, 100) is None
-
-
 def test_a_status_that_a_user_wiped_is_signed_again() -> None:
     ownership = ClusterOwnership("me")
-    for now_ms in range(0, 100 * MARKS_MAX, 100):
+    for now_ms in (0, 1_000):
         assert stand(ownership, {}, now_ms).write == {"operator": "me"}
-    left = stand(ownership, {}, 1_000)
-    assert left.other_operator
-    assert stand(ownership, {}, AGAIN_MS).write == {"operator": "me"}
+        assert stand(ownership, {"operator": "me"}, now_ms + 100) is None
 
 
 @pytest.mark.parametrize("uid", ["a", "b"])

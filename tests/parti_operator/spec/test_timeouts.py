@@ -16,7 +16,7 @@ from tests.parti_operator.injection.reviews import injected, pod, running, setti
 from tests.parti_operator.plan.observations import state
 
 LONG = {"patience": "5m", "handover": "2m"}
-PINNED = {"image": "example/parti-sidecar:0.14.0"}
+PINNED = {"image": "example/parti-sidecar:0.15.0"}
 PARKED, WORKER = "PARTI_PARKED_AGE_MS_MAX", "PARTI_WORKER_TIMEOUT_MS"
 CHOSEN = {"timeouts": {"patience": "0s"}, "placement": {"loadBy": "time"}}
 

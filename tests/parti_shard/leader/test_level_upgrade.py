@@ -4,14 +4,14 @@ import pytest
 
 from parti_shard.ids import NO_SESSION, LogIndex, MemberId
 from parti_shard.leader.level_upgrade import PROPOSAL_DEADLINE_MS, Blocker, LevelUpgrade
-from parti_shard.levels import NEWEST_LEVEL
+from parti_shard.levels import NEWEST_LEVEL, OLDEST_LEVEL
 from parti_shard.state_machine.commands import CloseSession, NewMember, OpenSession, Raise
 from parti_shard.state_machine.policy import Policy
 from parti_shard.state_machine.table import Table
 
 A, B, C = MemberId(1), MemberId(2), MemberId(3)
 HOUR_MS = 3_600_000
-OLD = "runs an older program: run parti 0.14 or later there"
+OLD = "runs an older program: run parti 0.15 or later there"
 AWAY = "is away: start it, or remove it from the cluster"
 
 
@@ -91,6 +91,20 @@ def test_each_level_has_its_own_wait(table: Table) -> None:
     later_ms = 1_000 + PROPOSAL_DEADLINE_MS
     assert level_upgrade.poll(later_ms) == []
     assert level_upgrade.poll(later_ms + 1_000) == [[Raise(3)]]
+
+
+def test_only_the_levels_above_the_oldest_have_a_wait(table: Table) -> None:
+    newest = OLDEST_LEVEL + 1
+    level_upgrade = LevelUpgrade(A, table, newest, HOUR_MS, OLDEST_LEVEL)
+    level_upgrade.record_level(B, newest)
+    assert level_upgrade.poll(0) == [], "a silent member still blocks it"
+    level_upgrade.record_level(C, newest)
+    for now_ms in range(1_000, 60_000, 1_000):
+        for (command,) in level_upgrade.poll(now_ms):
+            table.apply(LogIndex(now_ms), 0, command)
+    assert table.level == OLDEST_LEVEL
+    assert level_upgrade.poll(HOUR_MS) == []
+    assert level_upgrade.poll(HOUR_MS + 60_000) == [[Raise(newest)]]
 
 
 def test_a_program_proposes_no_level_that_it_does_not_know(table: Table) -> None:

@@ -6,9 +6,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
-from msgspec.structs import replace
 
-from parti_common.net.credentials import Caller, Role
 from parti_proto import admin_pb2
 from parti_shard.errors import Executed, PartiError, Reason
 from parti_shard.placement.eligibility import Standing, is_last_to_serve
@@ -22,7 +20,6 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.slow
 
 DRAIN, REMOVE = admin_pb2.INTENT_DRAIN, admin_pb2.INTENT_REMOVE
-POD = "demo-0.demo-peers.shop.svc:5101"
 
 
 class Leader:
@@ -30,11 +27,8 @@ class Leader:
 
     def __init__(self, harness, run) -> None:
         self.harness, self.driver, self.member = harness, run.driver, run.member
-        self.serve()
-
-    def serve(self, tls_listeners=None) -> None:
         calls = SimpleNamespace(leads_here=lambda _context: True)
-        self._service = AdminService(self.driver, None, calls, "", tls_listeners)
+        self._service = AdminService(self.driver, None, calls, "", None)
 
     async def attach_workers(self, *members) -> None:
         for each in map(self.harness.runs.get, members):
@@ -121,25 +115,6 @@ async def test_a_new_leader_waits_for_the_reports_but_not_for_ever(leader, monke
     monkeypatch.setattr(intents, "REPORTS_WAIT_S", 30 if reports else 0)
     refusal = await leader.ask(1, DRAIN)
     assert not refusal if reports else "m2 has not reported" in refusal
-
-
-@pytest.mark.parametrize(
-    ("address", "role", "force", "is_accepted"),
-    [
-        (POD, Role.OPERATOR, {}, True),
-        (POD, None, {}, True),  # without TLS
-        (POD, Role.ADMIN, {}, False),
-        (POD, Role.OPERATOR, {"force": False}, False),
-        (POD, None, {"force": False}, False),
-        ("10.0.0.1:5101", Role.OPERATOR, {}, False),
-    ],
-)
-async def test_the_last_releases_operator_needs_no_force(leader, address, role, force, is_accepted):
-    await leader.attach_workers(1)
-    members = leader.member.table.members
-    members[1] = replace(members[1], address=address)
-    leader.serve(role and SimpleNamespace(caller_of=lambda _context: Caller("x", role)))
-    assert (not await leader.ask(1, DRAIN, **force)) is is_accepted
 
 
 def test_a_member_is_the_last_if_it_may_serve_and_no_other_surely_does():

@@ -7,12 +7,6 @@ from parti_sidecar.config.sources import ConfigError, load_config, parse_argumen
 
 GATEWAY = {"gateway_routes": "/docs/{key}", "gateway_server_url": "http://localhost:80"}
 BASE = {"data_dir": "data", "advertise_address": "a.example:5101"}
-OF_OPERATOR_0_14 = {
-    "peer_address": "0.0.0.0:5101",
-    "peer_stream_address": "0.0.0.0:5104",
-    "admin_address": "0.0.0.0:5102",
-    "join": "orders-0.orders-peers.shop.svc:5101,orders-peers.shop.svc:5101",
-}
 
 
 @pytest.fixture(params=["file", "variables"])
@@ -52,9 +46,3 @@ def test_the_links_count_only_with_a_gateway_and_its_clients_port_never(refusal)
     assert "gateway_link_address" in refusal(**GATEWAY, gateway_link_address="0.0.0.0:7000")
     assert refusal(gateway_link_address="0.0.0.0:7000") == ""
     assert refusal(**GATEWAY, gateway_address="0.0.0.0:7000") == ""
-
-
-def test_only_the_operator_of_0_14_asks_for_plaintext_by_omission(refusal):
-    assert refusal(**OF_OPERATOR_0_14) == ""
-    for change in ({"join": "10.0.0.1:5101"}, {"peer_stream_address": ""}, {"plaintext": False}):
-        assert "plaintext" in refusal(**OF_OPERATOR_0_14 | change)

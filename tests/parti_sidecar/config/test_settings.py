@@ -334,29 +334,8 @@ def test_ports_chosen_by_the_system_do_not_collide() -> None:
     assert contradictions(config) == []
 
 
-@pytest.mark.parametrize(
-    "line",
-    [
-        "peer_stream_address: '[::]:5104'",
-        "app_server: builtin",
-        "peer_server: builtin",
-        "advertise_stream_port: 0",
-    ],
-)
-def test_a_removed_key_that_the_last_release_writes_is_accepted(line, tmp_path):
-    file = tmp_path / "settings.yaml"
-    file.write_text(f"{line}\n")
-    assert load(*DATA, "--config", str(file)) == load(*DATA)
-
-
-def test_the_flag_that_the_last_release_needs_on_one_machine_is_accepted():
-    assert load(*DATA, "--peer-stream-address", "127.0.0.1:6104") == load(*DATA)
-
-
-@pytest.mark.parametrize(
-    "line", ["app_server: grpcio", "peer_server: grpcio", "advertise_stream_port: 5104"]
-)
-def test_a_removed_key_that_asks_for_grpcio_is_rejected(line, tmp_path):
+@pytest.mark.parametrize("line", ["peer_server: builtin", "peer_stream_address: '[::]:5104'"])
+def test_a_removed_key_is_rejected(line, tmp_path):
     file = tmp_path / "settings.yaml"
     file.write_text(f"{line}\n")
     [problem] = problems(*DATA, "--config", str(file))

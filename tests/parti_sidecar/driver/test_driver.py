@@ -102,7 +102,7 @@ async def test_a_lease_setting_that_differs_from_the_clusters_gets_one_warning(
 
 async def test_handshakes_are_checked(harness: DriverHarness) -> None:
     run = await harness.start(1)
-    good = PeerHandshake(PROTOCOL_VERSION, "c", MemberId(2), ME, "127.0.0.1:6002")
+    good = PeerHandshake(PROTOCOL_VERSION, "c", MemberId(2), ME, "127.0.0.1:6002", version="1.0")
     waiting = run.driver.check_handshake(good)
     assert waiting is not None
     assert waiting.reason is Reason.NOT_READY

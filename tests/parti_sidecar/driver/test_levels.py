@@ -6,15 +6,16 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from parti_common.kube.clusters import OLDEST_RELEASE, OLDEST_RELEASE_LEVEL, release_of
 from parti_common.version import VERSION
 from parti_proto import admin_pb2
 from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
-from parti_shard.levels import NEWEST_LEVEL
+from parti_shard.levels import LEVELS, NEWEST_LEVEL, OLDEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
 from parti_sidecar.admin_api.levels import level_reply, raise_ordered
+from parti_sidecar.admin_api.splits import check_level
 from parti_sidecar.config.settings import SidecarConfig
-from parti_sidecar.membership import initial_state
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.running.peers import PeerHandshake
 from tests.parti_sidecar.driver_harness import DriverHarness, Run, applicant, drivers
@@ -22,7 +23,7 @@ from tests.support.memory_storage import MemoryStorage
 from tests.support.waiting import until
 
 ME, TWO = MemberId(1), MemberId(2)
-WORDS = "this cluster is at level 2: run parti 0.14 or later here"
+WORDS = "this cluster is at level 2: run parti 0.15 or later here"
 
 
 @pytest.fixture
@@ -32,7 +33,7 @@ async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[DriverHarnes
 
 
 def hello(to: MemberId, sender: MemberId, level: int) -> PeerHandshake:
-    return PeerHandshake(PROTOCOL_VERSION, "c", sender, to, "", level=level)
+    return PeerHandshake(PROTOCOL_VERSION, "c", sender, to, "", level=level, version=VERSION)
 
 
 def all_say(harness: DriverHarness, level: int) -> None:
@@ -88,35 +89,29 @@ async def test_a_member_below_the_level_is_refused_with_the_version_to_run(
     run.driver.peer_answered(TWO, 2)
 
 
-@pytest.mark.parametrize(
-    ("last", "is_refused"),
-    [
-        ("0.1.0", True),
-        ("0.9.0", True),
-        ("0.13.2", True),
-        ("0.14.0", False),
-        ("0.100.0", False),
-        ("1.2.0", False),
-    ],
-)
-async def test_a_member_that_names_no_version_is_judged_by_its_last_session(
-    harness, monkeypatch, caplog, last, is_refused
-) -> None:
+async def test_a_member_that_names_no_version_is_refused_with_the_remedy(harness, caplog) -> None:
     run = await harness.found()
-    monkeypatch.setattr(initial_state, "VERSION", last)
-    other = await harness.start(2, join=("127.0.0.1:6001",))
-    await until(lambda: not other.driver.why_not_ready())
-    unnamed = hello(ME, TWO, NEWEST_LEVEL)
+    unnamed = PeerHandshake(PROTOCOL_VERSION, "c", TWO, ME, "m2:5101", level=NEWEST_LEVEL)
     for _ in range(2):
         failure = run.driver.check_handshake(unnamed)
-        assert (failure is not None) == is_refused
-    assert caplog.text.count("refused a member of an old release") == is_refused
-    if is_refused:
         assert failure.reason is Reason.PROTOCOL_VERSION
-        assert f"m2 last ran parti {last}" in failure.message
-        assert "0.14 first" in failure.message
+        assert all(words in failure.message for words in ("m2:5101", "0.15 first"))
+    assert caplog.text.count("refused a member of an old release") == 1
     assert LocalPeer("c", TWO, "").handshake(ME).version == VERSION
     assert run.driver.check_handshake(msgspec.structs.replace(unnamed, version=VERSION)) is None
+
+
+def test_the_members_and_the_operator_agree_on_the_oldest_release() -> None:
+    assert OLDEST_LEVEL == OLDEST_RELEASE_LEVEL
+    assert release_of(LEVELS[OLDEST_LEVEL].version) == OLDEST_RELEASE
+
+
+async def test_a_split_is_refused_until_level_2(harness: DriverHarness) -> None:
+    run = await harness.found()
+    with pytest.raises(PartiError, match="a split needs level 2"):
+        check_level(run.member.table)
+    await run.driver.propose(raise_ordered(run.member))
+    check_level(run.member.table)
 
 
 async def test_a_refused_raise_names_the_blocking_members(harness: DriverHarness) -> None:
@@ -125,7 +120,7 @@ async def test_a_refused_raise_names_the_blocking_members(harness: DriverHarness
         raise_ordered(run.member)
     assert refused.value.failure.reason is Reason.CONFLICT
     run.driver.peer_heard(hello(ME, TWO, 1))
-    with pytest.raises(PartiError, match=r"m2 runs an older program: run parti 0\.14 or later"):
+    with pytest.raises(PartiError, match=r"m2 runs an older program: run parti 0\.15 or later"):
         raise_ordered(run.member)
     all_say(harness, 2)
     assert raise_ordered(run.member).level == 2

@@ -189,17 +189,15 @@ def test_the_map_shows_owners_targets_and_the_load_from_both_owners_of_a_move() 
     }
 
 
-def test_an_older_member_is_shown_as_neither_healthy_nor_broken() -> None:
+def test_a_member_that_was_not_asked_is_shown_as_neither_healthy_nor_broken() -> None:
     row = MemberRow(
         "m1", f"{1:016x}", "", "voter", is_leader=True, state="ready", partitions_owned=1
     )
     page = ClusterPage("c1", "m1", "ready", 1, 1, 1, 0, 0, (row,))
-    old = admin_pb2.MemberTraffic(
-        member_id=1, name="m1", traffic={}, worker_attached=True, health={}
-    )
+    old = admin_pb2.MemberTraffic(member_id=1, name="m1", traffic={}, worker_attached=True)
     shown = parts(page, admin_pb2.GetTrafficReply(members=[old]), (), 0)
     assert shown["problems"] == ""
-    assert shown["unreported"].startswith("<p>m1: handler errors unknown")
+    assert shown["unreported"].startswith("<p>m1: problems unknown")
     assert ">partly unknown<" in shown["summary"]
     assert '"badge ">has a worker' in shown["members"]
 

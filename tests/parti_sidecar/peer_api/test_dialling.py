@@ -27,7 +27,7 @@ async def _link(greeting=b"", answer=None, level=1, **reply):
     opened = []
 
     async def stream_port(_request, _context):
-        return peer_pb2.StreamPortReply(**{"grpc_streams": True, **reply}).SerializeToString()
+        return peer_pb2.StreamPortReply(**reply).SerializeToString()
 
     async def raft(requests, context):
         opened.append(context)
@@ -80,14 +80,9 @@ async def test_the_refusal_of_the_peer_api_is_raised() -> None:
     await cluster.stop()
 
 
-@pytest.mark.parametrize(
-    ("member", "remedy"),
-    [({"level": 2}, "at level 2"), ({"grpc_streams": False}, "peer_server: grpcio; remove")],
-    ids=["level", "server"],
-)
-async def test_nothing_is_sent_to_a_program_that_cannot_read_it(member, remedy, caplog):
+async def test_nothing_is_sent_to_a_program_that_cannot_read_it(caplog):
     """A member exits on the first entry in a format that it does not know."""
-    async with _link(**member) as (link, opened):
+    async with _link(level=2) as (link, opened):
         await until(lambda: link.stats.refused, "the refusal")
     assert (opened, link.stats.opened) == ([], 0)
-    assert remedy in str([vars(record) for record in caplog.records])
+    assert "at level 2" in str([vars(record) for record in caplog.records])

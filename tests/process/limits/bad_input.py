@@ -63,5 +63,6 @@ async def handshake(cluster: DevCluster, **changes: Any) -> peer_pb2.Handshake:
         "from_member": UNKNOWN_ID,
         "to_member": status.member_id,
         "level": status.level,
+        "version": status.version,
     }
     return peer_pb2.Handshake(**{**good, **changes})

@@ -41,11 +41,8 @@ async def refusal(harness: Harness, *words: str) -> str:
 
 async def test_workers_that_ignore_lineages_stop_a_split_until_it_is_forced(tmp_path: Path) -> None:
     flags = [f"--lease-ttl-ms={LONG_LEASE_MS}", "--partitions=64"]
-    flags.append("--initial-level=1")
     async with running_cluster(tmp_path, 2, arguments=flags) as harness:
         assert "whole factor" in await refusal(harness, "100")
-        assert "parti level raise" in await refusal(harness, "128")
-        assert not (await cli(harness, "m1", "level", "raise")).returncode
         error = await refusal(harness, "128", "--yes")
         assert all(f"worker of {name} does not follow splits" in error for name in ("m1", "m2"))
         assert "--yes" in await refusal(harness, "128", "--force")

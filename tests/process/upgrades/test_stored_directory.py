@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from parti_shard.levels import OLDEST_LEVEL
 from tests.process.pods import pods
 from tests.released.archives import STORED, unpack
 from tests.released.programs import RELEASES, TODAY
@@ -21,6 +22,7 @@ from tests.released.record_directory import (
     feed,
     say,
 )
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.process
 
@@ -72,6 +74,17 @@ async def test_store_items_and_feed_positions_are_kept(
     assert items(listed) == items(then["items"])
     assert len(items(listed)) == 2
     assert handled == [[FED + 1, FED + 2]] * PARTITIONS
+
+
+async def test_a_directory_of_level_1_rises_without_the_hourly_waits(tmp_path: Path) -> None:
+    async with pods(tmp_path, "m1") as (pod,):
+        unpack(STORED / "member-0.1.0.tar.xz", tmp_path)
+        (tmp_path / "data").rename(pod.data)
+        pod.start()
+        assert (await pod.wait_state("ready")).level < OLDEST_LEVEL
+        await eventually(
+            lambda: getattr(pod.status(), "level", 0) == OLDEST_LEVEL, "it has risen", 60
+        )
 
 
 def items(listed: str) -> list[tuple[object, ...]]:

@@ -16,7 +16,7 @@ from parti_operator.spec.server_rules import server_warnings
 def spec_warnings(state: ClusterState) -> list[str]:
     """Return all warnings for the status."""
     return [
-        *_of_spec(state),
+        *warnings(state.spec),
         *server_warnings(state.spec),
         *restore_warnings(state),
         *shared_node_warnings(state),
@@ -56,20 +56,3 @@ def _of_secrets(state: ClusterState) -> Iterator[str]:
             f"the Secret {tls.admin.name} belongs to another tool, so the operator issues no"
             " certificate for kubectl parti: give that Secret another name"
         )
-
-
-def _of_spec(state: ClusterState) -> list[str]:
-    """Return the spec's warnings, and one for each field that needs a higher cluster level."""
-    spec, view = state.spec, state.view
-    if view is None or view.policy.move_patience_ms is not None:
-        return list(warnings(spec))
-    fields = {
-        "timeouts.patience": spec.timeouts.patience_ms,
-        "placement.loadBy": spec.placement.load_by,
-    }
-    unused = (
-        f"{field} has no effect until the cluster has level 3: see kubectl parti level"
-        for field, value in fields.items()
-        if value is not None
-    )
-    return [*warnings(spec), *unused]

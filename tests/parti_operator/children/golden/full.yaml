@@ -166,7 +166,7 @@ metadata:
     app.kubernetes.io/component: network
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: 52dda6536397d80c
+    parti.dev/spec-hash: cb671fd24d260dc2
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -217,7 +217,7 @@ spec:
       port: 1
       endPort: 5099
     - protocol: TCP
-      port: 5105
+      port: 5104
       endPort: 65535
     - protocol: UDP
       port: 1
