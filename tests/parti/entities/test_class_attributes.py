@@ -1,14 +1,33 @@
 """A worker refuses a mutable class attribute that all entities would share by mistake."""
 
+import abc
+import asyncio
+import contextvars
+import functools
+import http
+import logging
+import operator
+import re
+import threading
 from collections import Counter, deque
-from dataclasses import dataclass
-from typing import ClassVar, Final
+from dataclasses import dataclass, field
+from datetime import UTC, timedelta
+from decimal import Decimal
+from pathlib import Path
+from types import MappingProxyType, SimpleNamespace
+from typing import ClassVar, Final, Literal, Protocol
+from unittest import mock
+from zoneinfo import ZoneInfo
 
 import attrs
+import msgspec
+import numpy as np
+import pydantic
 import pytest
 
 import parti
 from parti.entities.stores.sqlite import MemoryStore
+from parti.entities.testing import Sandbox
 
 
 @dataclass
@@ -24,6 +43,22 @@ class Rates:
 @attrs.frozen
 class Policy:
     attempts: int = 3
+
+
+class Memory[T]:
+    def __call__(self): ...
+
+
+class Settings(pydantic.BaseModel, frozen=True):
+    url: pydantic.HttpUrl = pydantic.HttpUrl("https://example.com")
+
+
+class Cached(Settings, frozen=True):
+    _last: str = ""
+
+
+class Limits(msgspec.Struct, frozen=True):
+    sizes: tuple[int, ...] = (1, 2)
 
 
 def start(name, value, hint=None, *, in_base=False):
@@ -51,12 +86,71 @@ def test_mutable_data_is_refused_with_both_remedies(value, in_base):
         ("_prices", {}, Final),
         ("ROLES", ["user"], None),
         ("_ROLES", ["user"], None),
-        ("_roles", ("user",), None),
-        ("_rates", Rates(), None),
-        ("_policy", Policy(), None),
-        ("_client", object(), None),
     ],
 )
 @pytest.mark.parametrize("in_base", [False, True])
 def test_fields_class_variables_and_constants_are_accepted(name, value, hint, in_base):
     start(name, value, hint, in_base=in_base)
+
+
+def test_immutable_values_loggers_and_code_are_accepted():
+    values = [
+        *(None, 1.5, "a", object(), Decimal(1), timedelta(1), UTC, ZoneInfo("UTC"), Path("a")),
+        *(range(3), http.HTTPStatus.OK, np.int32(1), re.compile("a"), pydantic.SecretStr("a")),
+        *(("a", frozenset({1})), MappingProxyType({"a": (1,)}), Rates(), Policy(), Settings()),
+        *(Limits(), logging.getLogger(), logging.LoggerAdapter(logging.getLogger())),
+        *(len, "a".join, lambda: 1, functools.cache(len), functools.partial(len), property(len)),
+        *(operator.itemgetter(1), Memory, list[int], int | None, Literal[1], re, mock.AsyncMock()),
+    ]
+    for value in values:
+        start("_value", value)
+
+
+def test_abstract_and_generic_bases_are_accepted():
+    class Named(Protocol):
+        def title(self) -> str: ...
+
+    class Base[T](parti.Entity, abc.ABC):
+        pass
+
+    class Chat(Base[int], Named):
+        pass
+
+    parti.EntityWorker(Chat, store=MemoryStore(), address="127.0.0.1:1")
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        *(Memory, SimpleNamespace, Cached, asyncio.Lock, threading.Lock, asyncio.Queue),
+        *(lambda: ([],), lambda: Rates([]), lambda: MappingProxyType({"a": []})),
+        *(lambda: np.zeros(2), lambda: iter(range(3)), lambda: field(default_factory=list)),
+        *(lambda: pydantic.TypeAdapter(int), lambda: contextvars.ContextVar("user")),
+    ],
+)
+def test_any_other_object_is_refused_unless_it_is_declared_as_shared(make):
+    with pytest.raises(TypeError, match=r"Chat\._tool.*self\._tool.*__init__.*ClassVar"):
+        start("_tool", make())
+    for name in ("_tool", "tool"):
+        start(name, make(), ClassVar[object])
+
+
+async def test_the_remedies_work_for_an_object_that_cannot_be_saved():
+    with pytest.raises(TypeError, match=r"Chat\.lock.*self\._lock.*__init__"):
+        start("lock", asyncio.Lock())
+
+    class Library:
+        _client = Memory()
+
+    class Chat(parti.Entity, Library):
+        _client: ClassVar[Memory]
+
+        def __init__(self):
+            self._lock = asyncio.Lock()
+
+        async def ids(self) -> tuple[int, int]:
+            return id(self._client), id(self._lock)
+
+    async with Sandbox(Chat, partitions=1) as box:
+        alice, bob = [await box.entity(Chat, key).ids() for key in ("alice", "bob")]
+    assert (alice[0] == bob[0], alice[1] == bob[1]) == (True, False)
