@@ -10,7 +10,7 @@ from parti.entities._model.values.plain import pack
 from parti.entities.testing import Sandbox
 from tests.parti.entities.validated import book
 
-ERRORS = ("Refused", "ValueError")
+ERRORS = ("Refused", "ValueError", "AssertionError")
 MORE = """
 class Ticket(pydantic.BaseModel):
     x: int

@@ -13,4 +13,4 @@ class ExpectedError(Exception):
     """The base of `EntityError`, whose module imports this package."""
 
 
-REJECTIONS: Final = (ValidationError, ValueError, ExpectedError)
+REJECTIONS: Final = (ValidationError, ValueError, AssertionError, ExpectedError)
