@@ -154,3 +154,34 @@ async def test_the_remedies_work_for_an_object_that_cannot_be_saved():
     async with Sandbox(Chat, partitions=1) as box:
         alice, bob = [await box.entity(Chat, key).ids() for key in ("alice", "bob")]
     assert (alice[0] == bob[0], alice[1] == bob[1]) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("decorator", "hint", "default", "named"),
+    [
+        (dataclass, list[str], {"items": field(default_factory=list)}, "@dataclass"),
+        (dataclass, list[str], {}, "@dataclass.*needs a default"),
+        (dataclass, parti.Log[str], {}, "@dataclass"),
+        (dataclass(slots=True), int, {"items": 0}, "@dataclass"),
+        (attrs.define, int, {"items": 0}, "attrs"),
+    ],
+)
+def test_a_decorator_that_breaks_a_field_is_named(decorator, hint, default, named):
+    kind = decorator(type("Cart", (parti.Entity,), {"__annotations__": {"items": hint}, **default}))
+    with pytest.raises(TypeError, match=rf"Cart\.items.*{named}"):
+        parti.EntityWorker(kind, store=MemoryStore(), address="127.0.0.1:1")
+
+
+async def test_an_entity_with_constant_defaults_may_be_a_dataclass():
+    @dataclass
+    class Cart(parti.Entity):
+        items: int = 0
+
+        async def add(self) -> int:
+            self.items += 1
+            return self.items
+
+    async with Sandbox(Cart, partitions=1) as box:
+        await box.entity(Cart, "a").add()
+        await box.restart()
+        assert await box.entity(Cart, "a").add() == 2
