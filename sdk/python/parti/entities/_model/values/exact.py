@@ -17,8 +17,10 @@ Reading never imports a module, and creates only records, enums, containers and 
 
 import contextlib
 import copy
+import fractions
 import functools
 import operator
+import pathlib
 import re
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
@@ -56,6 +58,9 @@ _CONTAINERS: Final[dict[str, Any]] = {
     x.__name__: x for x in (defaultdict, OrderedDict, Counter, *CONTAINERS)
 }
 _FACTORIES: Final = {x.__name__: x for x in (*SCALARS, *CONTAINERS, Counter, Decimal)}
+# The modules of saved value types, which the reader's application need not have imported.
+# Python 3.13 defined paths in `pathlib._local`.
+_STANDARD_MODULES: Final = {"fractions": fractions, "pathlib._local": pathlib}
 _HOOK_MARK: Final = pack("h") + pack(True)
 _HAS_VARIABLE: Final = re.compile(r"\[.*(TypeVar|[~+-][A-Z_])")  # depends on the version of Python
 
@@ -410,7 +415,7 @@ def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
 
 def _loaded(module: str, qualname: str) -> Any:
     """Return what a module that is already imported has under a name, or None."""
-    loaded: Any = sys.modules.get(module)
+    loaded: Any = _STANDARD_MODULES.get(module) or sys.modules.get(module)
     for part in qualname.split("."):
         loaded = getattr(loaded, "__dict__", {}).get(part)
     return loaded
