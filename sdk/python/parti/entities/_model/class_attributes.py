@@ -17,7 +17,7 @@ from typing import Any, Final
 from parti.entities._model.kinds import Kind
 from parti.entities._model.values import records
 from parti.entities._model.values.annotations import declared_as_shared
-from parti.entities._model.values.compare import IMMUTABLE
+from parti.entities._model.values.compare import FROZEN_DICTS, IMMUTABLE
 from parti.entities._model.values.plain import VALUE_ERRORS, pack
 from parti.entities._model.values.scalars import is_numpy, is_value_type
 
@@ -77,7 +77,7 @@ def _immutable_parts(value: Any) -> list[Any] | None:
     cls = type(value)
     if issubclass(cls, tuple | frozenset):
         return [*value]
-    if issubclass(cls, MappingProxyType):
+    if issubclass(cls, (MappingProxyType, *FROZEN_DICTS)):
         return [*value, *value.values()]
     # The private attributes of a frozen pydantic model can be assigned.
     is_frozen = records.is_record(cls) and records.is_frozen(cls)

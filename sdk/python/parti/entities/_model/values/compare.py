@@ -4,9 +4,12 @@
 runs after every turn, so it compares whole columns of values with built-in functions.
 """
 
+import builtins
 import contextlib
-from collections import OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterable
+import sys
+from collections import OrderedDict, UserString, defaultdict, deque
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from itertools import chain, compress
@@ -22,10 +25,15 @@ from parti.entities._model.values.plain import pack
 
 SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
 IMMUTABLE: Final = frozenset({*SCALARS, Decimal, UUID, date, datetime, time, timedelta})
-CONTAINERS: Final = (dict, list, tuple, set, frozenset, deque)
+FROZEN_DICTS: Final[tuple[type[dict[Any, Any]], ...]] = (
+    (vars(builtins)["frozendict"],) if sys.version_info >= (3, 15) else ()
+)
+DICTS: Final = (dict, *FROZEN_DICTS)  # a frozendict is no subclass of dict
+CONTAINERS: Final[tuple[type[Any], ...]] = (*DICTS, list, tuple, set, frozenset, deque)
 
 Column = list[Any]
 _CLOCK: Final = attrgetter("tzinfo", "fold")
+_TEXT_LIKE: Final = (str, bytes, bytearray, memoryview, range, UserString)
 _flat: Final = chain.from_iterable
 
 
@@ -93,6 +101,17 @@ class Comparison:
         base: Any = OrderedDict if xs and isinstance(xs[0], OrderedDict) else dict
         values = [*_flat(map(base.values, xs))], [*_flat(map(base.values, ys))]
         return self._sequences(xs, ys) and self.same(*values)
+
+    def _frozen_dicts(self, xs: Column, ys: Column) -> bool:
+        values = ([item for one in side for item in one.values()] for side in (xs, ys))
+        return self._sequences(xs, ys) and self.same(*values)
+
+    def _collections(self, xs: Column, ys: Column) -> bool:
+        """Compare the containers of libraries, whose `==` ignores the types of their items."""
+        for x, y in zip(xs, ys, strict=True):
+            if x is not y and not (x == y and same(_content(x, x), _content(y, x))):
+                return False
+        return True
 
     def _sets(self, xs: Column, ys: Column) -> bool:
         if xs and isinstance(xs[0], set):
@@ -176,7 +195,7 @@ def reachable(values: Iterable[Any]) -> dict[int, Any]:
             continue
         found[id(value)] = value
         if isinstance(value, CONTAINERS):
-            pending += [*value, *value.values()] if isinstance(value, dict) else value
+            pending += [*value, *value.values()] if isinstance(value, DICTS) else value
         elif records.fields(type(value)) is not None:
             pending += records.attributes(value).values()
     return found
@@ -197,6 +216,7 @@ def _rule(cls: Any) -> Callable[[Comparison, Column, Column], bool]:
         **dict.fromkeys(SCALARS, Comparison.same),
         **dict.fromkeys((set, frozenset), Comparison._sets),
         **dict.fromkeys((datetime, time), Comparison._times),
+        **dict.fromkeys(FROZEN_DICTS, Comparison._frozen_dicts),
         list: Comparison._lists,
         tuple: Comparison._sequences,
         dict: Comparison._dicts,
@@ -208,7 +228,18 @@ def _rule(cls: Any) -> Callable[[Comparison, Column, Column], bool]:
         return Comparison._subclasses
     if records.fields(cls) is not None:
         return Comparison._records
-    return Comparison._objects if cls.__eq__ is object.__eq__ else Comparison._equal
+    if cls.__eq__ is object.__eq__:
+        return Comparison._objects
+    is_container = issubclass(cls, Mapping | Sequence | AbstractSet)
+    has_items = is_container and not issubclass(cls, _TEXT_LIKE)
+    return Comparison._collections if has_items else Comparison._equal
+
+
+def _content(container: Any, model: Any) -> Any:
+    """Return the items of a container in built-in ones, and in the order of an equal `model`."""
+    if isinstance(container, Mapping):
+        return {*container}, [container[key] for key in model]
+    return {*container} if isinstance(container, AbstractSet) else [*container]
 
 
 def _not_shared(

@@ -17,7 +17,14 @@ from msgspec import ValidationError
 
 from parti.entities._model.values import records, unknown
 from parti.entities._model.values.annotations import AS_0_8, as_release_0_8
-from parti.entities._model.values.compare import CONTAINERS, Column, is_mutable, reachable
+from parti.entities._model.values.compare import (
+    CONTAINERS,
+    DICTS,
+    FROZEN_DICTS,
+    Column,
+    is_mutable,
+    reachable,
+)
 from parti.entities._model.values.decoding import SAVED, build
 from parti.entities._model.values.hints import (
     ANYTHING,
@@ -92,8 +99,8 @@ class Conformer:
             self._seen[id(value)] = value
         if is_record:
             self._record(value, option)
-        elif isinstance(value, dict):
-            self._mapping(value, option)
+        elif isinstance(value, DICTS):
+            return self._mapping(value, option)
         elif isinstance(value, list | tuple | set | frozenset | deque):
             return self._sequence(value, option)
         return value
@@ -150,7 +157,7 @@ class Conformer:
             # Convert only the container's type; its items keep their types.
             result = SAVED.build(list(value), hint)
         else:
-            result = build(plain, hint)
+            result = _with_own_entries(build(plain, hint), value, hint)
         # Converting to a set may drop duplicate items, which is not an error.
         may_drop = self._may_drop or isinstance(result, set | frozenset)
         if not may_drop and (lost := unknown.paths(plain, unpack(pack(result)))):
@@ -187,7 +194,7 @@ class Conformer:
             self._mapping(record.model_extra, ANYTHING)
         return None
 
-    def _mapping(self, mapping: dict[Any, Any], option: Option) -> None:
+    def _mapping(self, mapping: dict[Any, Any], option: Option) -> Any:
         key_hint, hint, named = entry_hints(option)
         keys = values = _NEVER
         if len(mapping) >= _BULK_ITEMS_MIN and not named:
@@ -201,8 +208,9 @@ class Conformer:
         }
         if len(entries) < len(mapping):
             raise ValidationError("two keys are equal after conversion to the annotated type")
-        if not all(map(is_, [*entries, *entries.values()], [*mapping, *mapping.values()])):
-            refill(mapping, entries)
+        if all(map(is_, [*entries, *entries.values()], [*mapping, *mapping.values()])):
+            return mapping
+        return refill(mapping, entries)
 
     def _sequence(self, sequence: Any, option: Option) -> Any:
         hints, known = item_hints(option), _NEVER
@@ -229,6 +237,22 @@ def has_annotated_types(value: Any, hint: Any) -> bool:
     return True
 
 
+def _with_own_entries(decoded: Any, value: Any, hint: Any) -> Any:
+    """Return a dict that has only changed its class, with the entries that needed no conversion.
+
+    Their decoded copies lack time zones and subclasses.
+    """
+    are_dicts = isinstance(decoded, DICTS) and isinstance(value, DICTS)
+    if not are_dicts or len(decoded) != len(value) or not (option := matching(decoded, hint)):
+        return decoded
+    key_hint, item_hint, named = entry_hints(option)
+    entries = {}
+    for (key, item), (new_key, new_item) in zip(value.items(), decoded.items(), strict=True):
+        fits = has_annotated_types(item, named.get(key, item_hint))
+        entries[key if has_annotated_types(key, key_hint) else new_key] = item if fits else new_item
+    return refill(decoded, entries)
+
+
 def _columns(values: Column, option: Option) -> Iterable[tuple[Column, Any]]:
     """Return the parts of values of one class, in columns that each have one annotation."""
     cls = type(values[0])
@@ -236,7 +260,7 @@ def _columns(values: Column, option: Option) -> Iterable[tuple[Column, Any]]:
         return [([*map(attrgetter(x), values)], y) for x, y in _field_hints(cls, option).items()]
     if not issubclass(cls, CONTAINERS):
         return ()
-    if issubclass(cls, dict):
+    if issubclass(cls, DICTS):
         key_hint, hint, named = entry_hints(option)
         keys = [*_flat(values)]
         if not named:
@@ -263,7 +287,7 @@ def _may_become_builtin(values: Column) -> bool:
 
 def refill(container: Any, content: Any) -> Any:
     """Return a container with other content. A mutable one is changed in place."""
-    if isinstance(container, tuple | frozenset):
+    if isinstance(container, (tuple, frozenset, *FROZEN_DICTS)):
         return getattr(container, "_make", type(container))(content)
     container.clear()
     if isinstance(container, dict):

@@ -13,7 +13,14 @@ from typing import Any, Final
 import msgspec
 
 from parti.entities._model.values import records
-from parti.entities._model.values.compare import CONTAINERS, IMMUTABLE, SCALARS, Column
+from parti.entities._model.values.compare import (
+    CONTAINERS,
+    DICTS,
+    FROZEN_DICTS,
+    IMMUTABLE,
+    SCALARS,
+    Column,
+)
 from parti.entities._model.values.exact_types import all_of_types
 from parti.entities._model.values.hints import per_class
 from parti.entities._model.values.scalars import base_of, is_value_type
@@ -57,7 +64,7 @@ def refilled(container: Any, content: Iterable[Any]) -> Any:
     if (cls := type(container)) is dict or cls is list:
         return cls(content)
     base = _base(cls)
-    if base in (tuple, frozenset):
+    if base in (tuple, frozenset, *FROZEN_DICTS):
         return base.__new__(cls, content)
     copy = base.__new__(cls)
     if base is deque:
@@ -211,7 +218,7 @@ def _rule(cls: Any) -> Callable[[_Copying, Column], Column]:
     if cls in IMMUTABLE or issubclass(cls, Enum) or cls is msgspec.UnsetType:
         return _Copying._shared
     if issubclass(cls, CONTAINERS):
-        rule = _Copying._dicts if issubclass(cls, dict) else _Copying._sequences
+        rule = _Copying._dicts if issubclass(cls, DICTS) else _Copying._sequences
         return rule if can_refill(cls) else _REFUSED
     if records.fields(cls) is not None:
         if not (cls.__new__ is object.__new__ or issubclass(cls, msgspec.Struct)):

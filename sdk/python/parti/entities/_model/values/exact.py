@@ -38,7 +38,15 @@ import msgspec
 
 from parti.entities._model.values import records
 from parti.entities._model.values.annotations import FAILURES, Spelled, as_release_0_8
-from parti.entities._model.values.compare import CONTAINERS, SCALARS, is_mutable, same, zone_name
+from parti.entities._model.values.compare import (
+    CONTAINERS,
+    DICTS,
+    FROZEN_DICTS,
+    SCALARS,
+    is_mutable,
+    same,
+    zone_name,
+)
 from parti.entities._model.values.decoding import SAVED
 from parti.entities._model.values.hints import cached, generic_parts, mentioned
 from parti.entities._model.values.plain import RecordKey, hashable, pack, unpack
@@ -127,7 +135,7 @@ class Writer:
         node: dict[str, Any] = {"t": tag}
         if type(value) not in (_CONTAINERS[tag], RecordKey):
             node["c"] = _name(type(value), scope)
-        if not isinstance(value, dict):
+        if not isinstance(value, DICTS):
             node["v"] = [self.write(item, scope) for item in value]
         elif all(type(key) in (str, int) for key in value):
             node["v"] = {key: self.write(item, scope) for key, item in value.items()}
@@ -270,6 +278,8 @@ def _read_leaf(node: dict[str, Any], scope: Scope) -> Any:
         moment = (datetime if "T" in content else time).fromisoformat(content)
         zone, fold = node["x"]
         return moment.replace(tzinfo=ZoneInfo(zone) if zone else moment.tzinfo, fold=fold)
+    if tag == "frozendict":
+        raise TypeError("it has a frozendict, which needs Python 3.15")
     if tag == "unset":
         return msgspec.UNSET
     if tag == "scalar":
@@ -286,17 +296,21 @@ def _read_leaf(node: dict[str, Any], scope: Scope) -> Any:
 def _read_container(node: dict[str, Any], scope: Scope, inner: Callable[[Any], Any]) -> Any:
     base, content = _CONTAINERS[node["t"]], node["v"]
     cls = _find(node["c"], scope, lambda cls: issubclass(cls, base)) if "c" in node else base
-    items: Any = [] if issubclass(base, dict) else [*map(inner, content)]
+    if issubclass(base, DICTS):
+        pairs = content.items() if isinstance(content, dict) else content
+        items: Any = [(hashable(inner(key)), inner(item)) for key, item in pairs]
+    else:
+        items = [*map(inner, content)]
     if base in (set, frozenset):
         items = map(hashable, items)
-    if base in (tuple, frozenset):
+    if base in (tuple, frozenset, *FROZEN_DICTS):
         return cls(*items) if hasattr(cls, "_fields") else base.__new__(cls, items)
     value = base.__new__(cls)
     if not issubclass(base, dict):
         base.__init__(value, items, *([node["x"]] if base is deque else []))
         return value
-    for key, item in content.items() if isinstance(content, dict) else content:
-        base.__setitem__(value, hashable(inner(key)), inner(item))
+    for key, item in items:
+        base.__setitem__(value, key, item)
     if isinstance(factory := node.get("x"), str):
         value.default_factory = _FACTORIES[factory]
     elif factory:

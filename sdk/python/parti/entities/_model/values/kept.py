@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from parti.entities import _limits as limits
 from parti.entities._model.values import records
-from parti.entities._model.values.compare import CONTAINERS
+from parti.entities._model.values.compare import CONTAINERS, DICTS
 
 Values = dict[str, Any]
 
@@ -102,7 +102,7 @@ def _memory(value: Any) -> int:
 
 
 def _parts(value: Any) -> Any:
-    if isinstance(value, dict):
+    if isinstance(value, DICTS):
         return (*value, *value.values())
     if isinstance(value, CONTAINERS):
         return value

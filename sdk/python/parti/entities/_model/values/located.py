@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from parti.entities._model.values import exact, records
-from parti.entities._model.values.compare import CONTAINERS
+from parti.entities._model.values.compare import CONTAINERS, DICTS
 from parti.entities._model.values.decoding import SAVED
 from parti.entities._model.values.hints import per_class
 from parti.entities._model.values.plain import VALUE_ERRORS, pack, unpack
@@ -70,7 +70,7 @@ def objects_in(value: Any) -> Iterator[Any]:
         yield value
         parts = (*value, *value.values())
     elif isinstance(value, CONTAINERS):
-        parts = value
+        parts = (*value, *value.values()) if isinstance(value, DICTS) else value
     for part in parts:
         if type(part) not in (str, int, float):
             yield from objects_in(part)
@@ -84,7 +84,7 @@ def _items(value: Any, node: Any) -> list[Pair]:
     """Return the items of a container, and the keys and values of a dict, with their nodes."""
     if not isinstance(value, CONTAINERS) or not isinstance(node, dict | list | tuple):
         return []
-    if not isinstance(value, dict):
+    if not isinstance(value, DICTS):
         return [] if isinstance(node, dict) else [*zip(value, node, strict=False)]
     if _has_own_keys(value, node):
         return [(item, node[key]) for key, item in value.items()]
@@ -138,7 +138,7 @@ def _outermost_records(value: Any) -> Iterator[Any]:
     if records.fields(type(value)) is not None:
         yield value
     elif isinstance(value, CONTAINERS):
-        for item in value.values() if isinstance(value, dict) else value:
+        for item in value.values() if isinstance(value, DICTS) else value:
             yield from _outermost_records(item)
 
 

@@ -22,7 +22,7 @@ from parti.entities._model.values.changed_items import (
     raw_entries,
     raw_items,
 )
-from parti.entities._model.values.compare import Column, Comparison
+from parti.entities._model.values.compare import DICTS, Column, Comparison
 from parti.entities._model.values.copies import can_refill, refilled
 from parti.entities._model.values.decoding import Reader
 from parti.entities._model.values.exact_types import all_of_types
@@ -90,7 +90,7 @@ class _Rewriter:
                 return self._record(value, scope, kept, raw_entries(node))
             if can_refill(cls) and _has_same_header(value, kept):
                 outer: dict[str, Any] = raw_entries(node)
-                inner = self._entries if isinstance(value, dict) else self._items
+                inner = self._entries if isinstance(value, DICTS) else self._items
                 outer["v"], content = inner(value, scope, kept, outer["v"])
                 return outer, refilled(kept, content)
         return self._encode(value, scope)
@@ -184,6 +184,6 @@ def _has_same_header(container: Any, kept: Any) -> bool:
         return False  # reading the node runs the `__new__` of this subclass of a named tuple
     if isinstance(container, defaultdict) and container.default_factory is not kept.default_factory:
         return False
-    if isinstance(container, dict):
+    if isinstance(container, DICTS):
         return all_of_types(container, _SIMPLE_KEYS) == all_of_types(kept, _SIMPLE_KEYS)
     return getattr(container, "maxlen", None) == getattr(kept, "maxlen", None)

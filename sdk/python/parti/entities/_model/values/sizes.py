@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from parti.entities._model.values import records
-from parti.entities._model.values.compare import CONTAINERS
+from parti.entities._model.values.compare import CONTAINERS, DICTS
 from parti.entities._model.values.conform import has_annotated_types
 from parti.entities._model.values.copies import can_refill, refilled
 from parti.entities._model.values.decoding import Reader
@@ -139,7 +139,7 @@ def _estimate(value: Any, depth: int, seen: set[int]) -> int:
     is_long = len(value) > _FEW
     items = iter(value) if isinstance(value, set | frozenset) else reversed(value)
     sample = [*islice(items, 1 if is_long else _FEW)]
-    sample += [value[key] for key in sample] if isinstance(value, dict) else ()
+    sample += [value[key] for key in sample] if isinstance(value, DICTS) else ()
     return sum(_estimate(x, depth - 1, seen) for x in sample) * (len(value) if is_long else 1) + 1
 
 
@@ -168,9 +168,9 @@ def _beginning(value: Any, size_bytes: int, depth: int) -> Any:
     if not can_refill(type(value)):
         return value
     count = len(value) if len(value) <= _FEW else len(value) * size_bytes // whole_bytes + 1
-    items = [*islice(value.values() if isinstance(value, dict) else value, count)]
+    items = [*islice(value.values() if isinstance(value, DICTS) else value, count)]
     items = _beginnings(items, size_bytes, depth) if count <= _FEW else items
-    return refilled(value, zip(value, items, strict=False) if isinstance(value, dict) else items)
+    return refilled(value, zip(value, items, strict=False) if isinstance(value, DICTS) else items)
 
 
 def _beginnings(values: list[Any], size_bytes: int, depth: int) -> list[Any]:

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple, NotRequired
 import msgspec
 
 from parti.entities._model.values import records
-from parti.entities._model.values.compare import CONTAINERS
+from parti.entities._model.values.compare import CONTAINERS, DICTS
 from parti.entities._model.values.decoding import Reader, around_refused, run_after_validators
 from parti.entities._model.values.hints import (
     Option,
@@ -145,7 +145,7 @@ def _choices(value: Any, hint: Any) -> list[Option]:
     if not isinstance(value, CONTAINERS):
         return []
     # A generic entity may keep a dict in place of a record, or a list in place of a tuple.
-    if isinstance(value, dict):
+    if isinstance(value, DICTS):
         alike = [x for x in options(hint) if issubclass(x.cls, Mapping) or records.fields(x.cls)]
     else:
         alike = [x for x in options(hint) if issubclass(x.cls, Collection)]
@@ -162,7 +162,7 @@ def _parts(value: Any, option: Option, path: Path) -> list[tuple[Any, Any, Path]
         return [
             (value[x.key], hints[y], (*path, x.key)) for y, x in declared.items() if x.key in value
         ]
-    if isinstance(value, dict):
+    if isinstance(value, DICTS):
         key_hint, hint, named = entry_hints(option)
         keys = [(key, key_hint, path) for key in value]
         return keys + [(x, named.get(key, hint), (*path, key)) for key, x in value.items()]

@@ -15,7 +15,7 @@ from enum import Enum, Flag
 from typing import Any, NamedTuple
 
 from parti.entities._model.values import exact, records
-from parti.entities._model.values.compare import CONTAINERS, SCALARS
+from parti.entities._model.values.compare import CONTAINERS, DICTS, SCALARS
 from parti.entities._model.values.hints import options
 from parti.entities._model.values.scalars import as_builtin, base_of
 from parti.entities._model.versions import building, shapes
@@ -181,17 +181,21 @@ class Conversion:
         return record
 
     def _container(self, old: Any, target: Any, *, copies: bool) -> Any:
-        parts = [*old, *old.values()] if isinstance(old, dict) else [*old]
+        parts = [*old, *old.values()] if isinstance(old, DICTS) else [*old]
         items = [self.convert(part, copies=copies) for part in parts]
         if not copies and target is type(old) and all(map(operator.is_, items, parts)):
             return old
         if isinstance(old, deque):
             return target(items, old.maxlen)
-        if not isinstance(old, dict):
+        if not isinstance(old, DICTS):
             return target(items)
-        new = target.__new__(target)
-        for key, item in zip(items, items[len(old) :], strict=False):
-            new[key] = item
+        pairs = zip(items, items[len(old) :], strict=False)
+        if isinstance(old, dict):
+            new = target.__new__(target)
+            for key, item in pairs:
+                new[key] = item
+        else:
+            new = target(pairs)
         if len(new) < len(old):
             raise TypeError("two keys of a dict are equal after their conversion")
         if isinstance(old, defaultdict):

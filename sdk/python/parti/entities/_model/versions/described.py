@@ -13,7 +13,7 @@ import msgspec
 
 from parti.entities._model.values import records
 from parti.entities._model.values.annotations import AS_0_8, of_extra_items
-from parti.entities._model.values.compare import CONTAINERS, SCALARS
+from parti.entities._model.values.compare import CONTAINERS, FROZEN_DICTS, SCALARS
 from parti.entities._model.values.exact import descendants
 from parti.entities._model.values.hints import Option, bare, keys_marked, members, options
 from parti.entities._model.values.scalars import base_of
@@ -262,7 +262,7 @@ def _constant(value: Any) -> str:
         return f"{type(value).__name__}.{value.name}"
     if type(value) in _CONSTANTS:
         return repr(value)
-    if type(value) not in CONTAINERS or not value:
+    if type(value) not in CONTAINERS or type(value) in FROZEN_DICTS or not value:
         return shapes.COMPUTED
     items = [*map(_constant, value.items() if isinstance(value, dict) else value)]
     return f"[{', '.join(sorted(items) if isinstance(value, set | frozenset) else items)}]"
