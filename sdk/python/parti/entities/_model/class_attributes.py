@@ -20,6 +20,7 @@ from parti.entities._model.values.annotations import declared_as_shared
 from parti.entities._model.values.compare import FROZEN_DICTS, IMMUTABLE
 from parti.entities._model.values.plain import VALUE_ERRORS, pack
 from parti.entities._model.values.scalars import is_numpy, is_value_type
+from parti.entities._model.values.sentinels import is_sentinel
 
 _SAFE: Final = (
     *IMMUTABLE,
@@ -54,7 +55,7 @@ def _remedy(name: str, value: object) -> str:
 def _is_safe(value: Any, seen: set[int]) -> bool:
     """Return whether a value is code, a logger, or immutable at every depth."""
     cls = type(value)
-    if id(value) in seen or cls is object or issubclass(cls, _SAFE):
+    if id(value) in seen or cls is object or is_sentinel(value) or issubclass(cls, _SAFE):
         return True
     if hasattr(cls, "__get__") or inspect.isroutine(value) or any(map(_is_listed, cls.__mro__)):
         return True

@@ -22,6 +22,7 @@ from parti.entities._model.values import records
 from parti.entities._model.values.exact_types import all_of_types
 from parti.entities._model.values.hints import per_class
 from parti.entities._model.values.plain import pack
+from parti.entities._model.values.sentinels import is_sentinel_type
 
 SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
 IMMUTABLE: Final = frozenset({*SCALARS, Decimal, UUID, date, datetime, time, timedelta})
@@ -228,7 +229,7 @@ def _rule(cls: Any) -> Callable[[Comparison, Column, Column], bool]:
         return Comparison._subclasses
     if records.fields(cls) is not None:
         return Comparison._records
-    if cls.__eq__ is object.__eq__:
+    if cls.__eq__ is object.__eq__ and not is_sentinel_type(cls):
         return Comparison._objects
     is_container = issubclass(cls, Mapping | Sequence | AbstractSet)
     has_items = is_container and not issubclass(cls, _TEXT_LIKE)

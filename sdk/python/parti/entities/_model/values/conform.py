@@ -37,6 +37,7 @@ from parti.entities._model.values.hints import (
 )
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_numpy
+from parti.entities._model.values.sentinels import SentinelClass, is_sentinel
 
 _BULK_ITEMS_MIN: Final = 16  # a shorter container is quicker to convert than to check first
 _BULK_ITEMS_MAX: Final = 128  # if one of these needs a conversion, each is looked at
@@ -124,7 +125,9 @@ class Conformer:
             for cls in classes:
                 some = column if len(classes) == 1 else [x for x in column if type(x) is cls]
                 option = matching(some[0], hint)
-                if option is None or (self._to_builtins and _may_become_builtin(some)):
+                if option is None or isinstance(option.cls, SentinelClass):
+                    return False  # the other sentinels of the column may not be annotated
+                if self._to_builtins and _may_become_builtin(some):
                     return False
                 # A cycle may consist of tuples and frozen records alone.
                 if is_mutable(some[0]) or records.fields(cls) is not None:
@@ -147,6 +150,8 @@ class Conformer:
             yield from repeat(self.needs_no_conversion(chunk, hint), len(chunk))
 
     def _converted(self, value: Any, hint: Any) -> Any:
+        if is_sentinel(value):
+            return _namesake(value, hint)
         # Release 0.8 may have kept a bare generic model, or have turned its records into dicts.
         is_bare = generic_parts(type(value))[0] is type(value)
         may_change = AS_0_8.get() or (not is_bare if self._keep_types else self._keep_classes)
@@ -235,6 +240,14 @@ def has_annotated_types(value: Any, hint: Any) -> bool:
                 return False
             pending += _columns(some, option)
     return True
+
+
+def _namesake(sentinel: Any, hint: Any) -> Any:
+    """Return the annotated sentinel with the name of another, such as a previous version's."""
+    for option in options(hint):
+        if isinstance(option.cls, SentinelClass) and option.cls.__name__ == sentinel.__name__:
+            return option.cls.sentinel
+    raise ValidationError(f"it has the sentinel `{sentinel.__name__}`, which the annotation lacks")
 
 
 def _with_own_entries(decoded: Any, value: Any, hint: Any) -> Any:

@@ -24,6 +24,7 @@ from parti.entities._model.values.compare import (
 from parti.entities._model.values.exact_types import all_of_types
 from parti.entities._model.values.hints import per_class
 from parti.entities._model.values.scalars import base_of, is_value_type
+from parti.entities._model.values.sentinels import is_sentinel_type
 
 STATE_BYTES_MIN = 4 << 10  # a smaller state is decoded about as fast as it is copied
 MODEL_BYTES_MIN = 512  # the same for pydantic models, which are decoded more slowly
@@ -231,6 +232,8 @@ def _rule(cls: Any) -> Callable[[_Copying, Column], Column]:
         return _REFUSED if is_mixed else _Copying._records
     if base_of(cls) in SCALARS:
         return _REFUSED if records.slots(cls) else _Copying._scalars
+    if is_sentinel_type(cls):
+        return _Copying._shared
     if hasattr(cls, "get_secret_value"):
         return _Copying._secrets if is_value_type(cls) else _REFUSED
     if cls is bytearray:

@@ -2,8 +2,8 @@
 
 Scalars and lists represent themselves. Every other value is a map with these keys:
 
-    t  the tag: a key of `_TEXTS` or `_CONTAINERS`, "time", "enum", "secret", "text", "scalar" or
-       "record"
+    t  the tag: a key of `_TEXTS` or `_CONTAINERS`, "time", "enum", "secret", "text", "scalar",
+       "sentinel" or "record"
     v  the content
     c  the class as module, name, and whether it is the only class that the annotation names
     g  the origin and arguments of a generic pydantic model, whose class may not exist yet
@@ -51,6 +51,7 @@ from parti.entities._model.values.decoding import SAVED
 from parti.entities._model.values.hints import cached, generic_parts, mentioned
 from parti.entities._model.values.plain import RecordKey, hashable, pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_value_type
+from parti.entities._model.values.sentinels import SentinelClass, class_of, is_sentinel
 
 Scope = tuple[type, ...]  # the classes that the annotation of the enclosing field names
 Named = dict[int, tuple[Any, str]]  # by id, the dicts of records, each with the name of its class
@@ -119,6 +120,8 @@ class Writer:
             return {"t": "time", "v": value.isoformat(), "x": [zone_name(value), value.fold]}
         if value is msgspec.UNSET:
             return {"t": "unset", "v": None}
+        if is_sentinel(value):
+            return {"t": "sentinel", "c": _name(class_of(value), scope), "v": value.__name__}
         if isinstance(value, Enum):
             return {"t": "enum", "c": _name(cls, scope), "v": self.write(value.value, scope)}
         if hasattr(cls, "get_secret_value"):
@@ -282,6 +285,8 @@ def _read_leaf(node: dict[str, Any], scope: Scope) -> Any:
         raise TypeError("it has a frozendict, which needs Python 3.15")
     if tag == "unset":
         return msgspec.UNSET
+    if tag == "sentinel":
+        return _sentinel(node["c"][0], content, scope)
     if tag == "scalar":
         cls = _find(node["c"], scope, lambda cls: base_of(cls) is type(content))
         return type(content).__new__(cls, content)
@@ -291,6 +296,17 @@ def _read_leaf(node: dict[str, Any], scope: Scope) -> Any:
         "text": is_value_type,
     }
     return _find(node["c"], scope, accepted[tag])(read(content, scope))
+
+
+def _sentinel(module: str, name: str, scope: Scope) -> Any:
+    """Return the annotated sentinel of a name, even if it has moved, or else a loaded one."""
+    annotated = [x for x in scope if isinstance(x, SentinelClass) and x.__name__ == name]
+    if annotated:
+        return max(annotated, key=lambda cls: cls.__module__ == module).sentinel
+    if is_sentinel(loaded := _loaded(module, name)):
+        return loaded
+    remedy = f"name it in the annotation, or assign it to the variable {name} of that module"
+    raise TypeError(f"the sentinel {module}.{name} is not known: {remedy}")
 
 
 def _read_container(node: dict[str, Any], scope: Scope, inner: Callable[[Any], Any]) -> Any:

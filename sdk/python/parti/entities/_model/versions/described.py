@@ -17,6 +17,7 @@ from parti.entities._model.values.compare import CONTAINERS, FROZEN_DICTS, SCALA
 from parti.entities._model.values.exact import descendants
 from parti.entities._model.values.hints import Option, bare, keys_marked, members, options
 from parti.entities._model.values.scalars import base_of
+from parti.entities._model.values.sentinels import SentinelClass
 from parti.entities._model.versions import shapes
 from parti.entities._model.versions.modules import Modules, ending, likeness
 from parti.entities._model.versions.shapes import Choice, Definition, Member, Shape, Type
@@ -76,7 +77,8 @@ class Described:
                     self._add(type(values[0]))
                 found += (_literal(x, by_value=by_value) for x in values)
                 continue
-            cls = option.cls
+            # Recorded files describe a sentinel as they do `Any`.
+            cls = object if isinstance(option.cls, SentinelClass) else option.cls
             if cls is dict:  # which may be a TypedDict
                 cls = get_origin(bare(option.hint)) or bare(option.hint)
             self._add(cls)
