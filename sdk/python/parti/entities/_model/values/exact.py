@@ -12,7 +12,8 @@ Scalars and lists represent themselves. Every other value is a map with these ke
     s  the fields of a pydantic model that were set explicitly
     p  the keys of a record that hold a plain form, because the writer did not know their fields
 
-Reading never imports a module, and creates only records, enums, containers and a few value types.
+Reading imports no module that only the data names, and creates only records, enums, containers and
+a few value types.
 """
 
 import contextlib
@@ -49,6 +50,7 @@ from parti.entities._model.values.compare import (
 )
 from parti.entities._model.values.decoding import SAVED
 from parti.entities._model.values.hints import cached, generic_parts, mentioned
+from parti.entities._model.values.lazy_imports import complete_imports
 from parti.entities._model.values.plain import RecordKey, hashable, pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_value_type
 from parti.entities._model.values.sentinels import SentinelClass, class_of, is_sentinel
@@ -444,7 +446,9 @@ def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
 
 
 def _loaded(module: str, qualname: str) -> Any:
-    """Return what a module that is already imported has under a name, or None."""
+    """Return what a module that the program imports has under a name, or None."""
+    if module not in sys.modules and module not in _STANDARD_MODULES:
+        complete_imports(module, qualname)
     loaded: Any = _STANDARD_MODULES.get(module) or sys.modules.get(module)
     for part in qualname.split("."):
         loaded = getattr(loaded, "__dict__", {}).get(part)
