@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from parti.entities._model.values import shortcuts
 from parti.entities._model.values.codec import warn_once
 from parti.entities.stores import store_at
 from parti.entities.stores.sqlite import MemoryStore
@@ -48,3 +49,19 @@ async def box(store: Tapped) -> AsyncIterator[Sandbox]:
 def _repeat_warnings() -> None:
     """Let each test see warnings that a process logs only once."""
     warn_once.cache_clear()
+
+
+@pytest.fixture(autouse=True)
+def failed_shortcuts(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Exception]]:
+    """Fail a test in which a shortcut raises unexpectedly, because its results do not show that."""
+    errors: list[Exception] = []
+    report = shortcuts.report
+
+    def noted(shortcut: str, error: Exception) -> None:
+        errors.append(error)
+        report(shortcut, error)
+
+    monkeypatch.setattr(shortcuts, "report", noted)
+    yield errors
+    if errors:
+        raise errors[0]

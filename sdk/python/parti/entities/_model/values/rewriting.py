@@ -5,17 +5,19 @@ would make each turn do that for all items. The result is what `exact.Writer` re
 
 An item is taken for unchanged if its plain form is. That is only a guess, so the whole value is
 compared with the copy that the nodes stand for.
+
+After an error, the full procedure runs. If it raises too, the value or a validator is the cause.
+Otherwise the error is reported as one of the shortcut.
 """
 
-import contextlib
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import msgspec
 from msgspec import Raw
 
-from parti.entities._model.values import exact, records
+from parti.entities._model.values import exact, records, shortcuts
 from parti.entities._model.values.changed_items import (
     decode_changes,
     positions,
@@ -53,24 +55,42 @@ class Earlier:
         """Decode a plain form without hooks, except for the items that the last one had."""
         if not self.exact or reader.is_decoded_quickly:
             return reader.unpack(plain)
-        value = records.MISSING
-        if reader in self._unpacked:
-            with contextlib.suppress(Exception):  # decoding all items gives the error its path
-                value = decode_changes(reader, plain, *self._unpacked[reader])
-        value = reader.unpack(plain) if value is records.MISSING else value
+        if known := self._unpacked.get(reader):
+            value = _or_in_full(
+                "decoding changed items",
+                lambda: decode_changes(reader, plain, *known),
+                lambda: reader.unpack(plain),
+            )
+        else:
+            value = reader.unpack(plain)
         self._unpacked[reader] = plain, value
         return value
 
-    def rewritten(self, value: Any, scope: exact.Scope) -> bytes:
-        """Return the verified exact form of a value, or nothing if it must be written again."""
-        for compares in (False, True) if len(self.exact) >= NODE_BYTES_MIN else ():
-            with contextlib.suppress(Exception):  # writing it again reports the error
-                rewriter = _Rewriter(compares=compares)
-                node, decoded = rewriter.write(value, scope, self.kept, Raw(self.exact))
-                if _are_same([value], [decoded]):
-                    self.decoded[data := pack(node)] = decoded
-                    return data
+    def rewritten(self, value: Any, scope: exact.Scope, in_full: Callable[[], bytes]) -> bytes:
+        """Return the verified exact form of a value. `in_full` writes all of its nodes again."""
+        if len(self.exact) < NODE_BYTES_MIN:
+            return in_full()
+        data = _or_in_full("writing changed items", lambda: self._reused(value, scope), in_full)
+        return data or in_full()
+
+    def _reused(self, value: Any, scope: exact.Scope) -> bytes:
+        """Return an exact form with the earlier nodes, or nothing if it would be wrong."""
+        for compares in (False, True):
+            rewriter = _Rewriter(compares=compares)
+            node, decoded = rewriter.write(value, scope, self.kept, Raw(self.exact))
+            if _are_same([value], [decoded]):
+                self.decoded[data := pack(node)] = decoded
+                return data
         return b""
+
+
+def _or_in_full[T](name: str, shortcut: Callable[[], T], in_full: Callable[[], T]) -> T:
+    try:
+        return shortcut()
+    except Exception as error:  # noqa: BLE001 - a validator may raise anything
+        result = in_full()
+        shortcuts.report(name, error)
+        return result
 
 
 class _Rewriter:

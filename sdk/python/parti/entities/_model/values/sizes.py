@@ -5,7 +5,6 @@ with the smaller of its sizes before and after that conversion. A part whose con
 proves nothing, because the whole value may still be valid.
 """
 
-import contextlib
 import copy
 from collections.abc import Callable, Collection, Iterable
 from itertools import islice
@@ -13,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from parti.entities._model.values import records
+from parti.entities._model.values import records, shortcuts
 from parti.entities._model.values.compare import CONTAINERS, DICTS
 from parti.entities._model.values.conform import has_annotated_types
 from parti.entities._model.values.copies import can_refill, refilled
@@ -93,20 +92,36 @@ def least_bytes(value: Any, reader: Reader, enough_bytes: int) -> int:
     """Return a size that a value's plain form has at least. Stop at more than `enough_bytes`."""
     found = packed_bytes = 0
     size_bytes = enough_bytes + (enough_bytes >> 3) + _SLACK_BYTES
-    with contextlib.suppress(Exception):  # encoding the whole value reports it
+    try:
         while True:
             part = _beginning(value, size_bytes, _DEPTH_MAX)
             bytes_max = _MISESTIMATE_MAX * (enough_bytes + packed_bytes) + 2 * _SLACK_BYTES
-            if (data := pack_within(part, bytes_max, bytes_max)) is None:
-                if has_annotated_types(part, reader.hint):
+            if (data := _on_part(pack_within, part, bytes_max, bytes_max)) is None:
+                if _on_part(has_annotated_types, part, reader.hint):
                     return bytes_max - _SLACK_BYTES
-                data = pack(part)
+                data = _on_part(pack, part)
             packed_bytes = len(data)
-            found = _converted_bytes(part, data, reader)
+            found = _on_part(_converted_bytes, part, data, reader)
             if found > enough_bytes or part is value:
                 break
             size_bytes *= 2
+    except _OddPartError:
+        pass  # encoding the whole value reports it
+    except Exception as error:  # noqa: BLE001 - the full procedure decides
+        shortcuts.report("measuring a large value", error)
     return found
+
+
+class _OddPartError(Exception):
+    """A part of a value cannot be encoded or converted, which proves nothing about its size."""
+
+
+def _on_part[T](function: Callable[..., T], *args: object) -> T:
+    """Call a function that meets the application's serializers, validators or wrong types."""
+    try:
+        return function(*args)
+    except Exception as error:
+        raise _OddPartError from error
 
 
 def _converted_bytes(value: Any, data: bytes, reader: Reader) -> int:
@@ -119,7 +134,8 @@ def estimated_bytes(value: Any) -> int:
     """Estimate the size of a value's plain form from the last item of each long container."""
     try:
         return _estimate(value, _DEPTH_MAX, set())
-    except Exception:  # noqa: BLE001 - encoding the value reports it
+    except Exception as error:  # noqa: BLE001 - the full procedure decides
+        shortcuts.report("estimating a size", error)
         return 0
 
 
@@ -145,7 +161,7 @@ def _estimate(value: Any, depth: int, seen: set[int]) -> int:
 
 def _fields(record: Any) -> dict[str, Any]:
     names = (x for x in records.fields(type(record)) or () if records.is_encoded(type(record), x))
-    return {name: getattr(record, name) for name in names}
+    return {name: getattr(record, name) for name in names if hasattr(record, name)}
 
 
 def _beginning(value: Any, size_bytes: int, depth: int) -> Any:
@@ -158,7 +174,7 @@ def _beginning(value: Any, size_bytes: int, depth: int) -> Any:
     if type(value) in (str, bytes, bytearray):
         return value[:size_bytes]
     if records.fields(type(value)) is not None:
-        record, held = copy.copy(value), _fields(value)
+        record, held = _on_part(copy.copy, value), _fields(value)
         if record is value:  # as the `__copy__` of an immutable class may return
             return value
         parts = _beginnings([*held.values()], size_bytes, depth)
