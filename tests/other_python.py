@@ -22,7 +22,8 @@ NEWEST: Final = "3.15.1"
 _TYPES: Final = (
     *("check", "constraints", "errors", "evolution", "library_values"),
     *("round_trip", "state", "traps", "types", "values", "large_attributes", "nesting"),
-    "model_names",
+    *("model_names", "class_attributes", "frozen_dicts", "lazy_imports", "sentinels"),
+    "standard_values",
 )
 TESTS: Final = (
     *("tests/surface", "tests/parti/test_callbacks.py", "tests/parti/entities/spellings"),

@@ -32,7 +32,7 @@ _LOGGING_PACKAGES: Final = ("logging", "loguru", "structlog")
 
 
 def shared_by_mistake(kind: Kind) -> Iterator[str]:
-    """Yield an error for each attribute that can change, and is no field, `ClassVar` or constant."""
+    """Yield an error for each unsafe attribute that is no field, `ClassVar` or constant."""
     declared = {*kind.hints, *declared_as_shared(kind.cls)}
     for name, value in inspect.getmembers_static(kind.cls):
         is_meant = name in declared or name.isupper() or name.endswith("__")
@@ -49,7 +49,7 @@ def _remedy(name: str, value: object) -> str:
         with suppress(*VALUE_ERRORS):
             pack(value)
             return "annotate it as a field"
-    return f"assign it to `self.{name if name[0] == '_' else '_' + name}` in `__init__`"
+    return f"move it to `self.{name if name[0] == '_' else '_' + name}` in `__init__`"
 
 
 def _is_safe(value: Any, seen: set[int]) -> bool:

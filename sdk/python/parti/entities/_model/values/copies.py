@@ -216,7 +216,7 @@ class _Copying:
 @per_class
 def _rule(cls: Any) -> Callable[[_Copying, Column], Column]:
     # ruff: noqa: SLF001 - the rules are private to this module
-    if cls in IMMUTABLE or issubclass(cls, Enum) or cls is msgspec.UnsetType:
+    if cls in IMMUTABLE or issubclass(cls, Enum | msgspec.UnsetType) or is_sentinel_type(cls):
         return _Copying._shared
     if issubclass(cls, CONTAINERS):
         rule = _Copying._dicts if issubclass(cls, DICTS) else _Copying._sequences
@@ -232,8 +232,6 @@ def _rule(cls: Any) -> Callable[[_Copying, Column], Column]:
         return _REFUSED if is_mixed else _Copying._records
     if base_of(cls) in SCALARS:
         return _REFUSED if records.slots(cls) else _Copying._scalars
-    if is_sentinel_type(cls):
-        return _Copying._shared
     if hasattr(cls, "get_secret_value"):
         return _Copying._secrets if is_value_type(cls) else _REFUSED
     if cls is bytearray:

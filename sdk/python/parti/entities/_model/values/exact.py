@@ -50,7 +50,7 @@ from parti.entities._model.values.compare import (
 )
 from parti.entities._model.values.decoding import SAVED
 from parti.entities._model.values.hints import cached, generic_parts, mentioned
-from parti.entities._model.values.lazy_imports import complete_imports
+from parti.entities._model.values.lazy_imports import complete_imports, resolved
 from parti.entities._model.values.plain import RecordKey, hashable, pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_value_type
 from parti.entities._model.values.sentinels import SentinelClass, class_of, is_sentinel
@@ -447,11 +447,12 @@ def _find(name: list[Any], scope: Scope, accepts: Callable[[Any], bool]) -> Any:
 
 def _loaded(module: str, qualname: str) -> Any:
     """Return what a module that the program imports has under a name, or None."""
-    if module not in sys.modules and module not in _STANDARD_MODULES:
+    loaded: Any = sys.modules.get(module) or _STANDARD_MODULES.get(module)
+    if loaded is None:
         complete_imports(module, qualname)
-    loaded: Any = _STANDARD_MODULES.get(module) or sys.modules.get(module)
+        loaded = sys.modules.get(module)
     for part in qualname.split("."):
-        loaded = getattr(loaded, "__dict__", {}).get(part)
+        loaded = resolved(getattr(loaded, "__dict__", {}).get(part))
     return loaded
 
 

@@ -6,11 +6,12 @@ Data never chooses a module: only an import that the program itself has declared
 import contextlib
 import importlib
 import sys
+import types
 
 
 def complete_imports(module: str, qualname: str) -> None:
     """Import what the program imports lazily of a class's name, its module, or their packages."""
-    if sys.version_info < (3, 15):
+    if sys.version_info < (3, 15) or module in sys.modules:
         return
     top = qualname.partition(".")[0].partition("[")[0]
     done: set[str] = set()
@@ -24,6 +25,13 @@ def complete_imports(module: str, qualname: str) -> None:
                     getattr(importlib.import_module(package), last, None)
                 else:
                     importlib.import_module(name)
+
+
+def resolved(value: object) -> object:
+    """Return what a variable of a module stands for. Its `__dict__` may hold a pending import."""
+    if sys.version_info >= (3, 15) and isinstance(value, types.LazyImportType):
+        return value.resolve()
+    return value
 
 
 def _provides(imported: str, module: str, name: str) -> bool:
