@@ -7,7 +7,6 @@ The fields of a pydantic dataclass are *validated*: pydantic has converted them 
 the record. Only their checks are repeated here, because a turn may assign to them afterwards.
 """
 
-import functools
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import UnionType
@@ -30,7 +29,14 @@ from parti.entities._model.values.annotations import target
 from parti.entities._model.values.compare import CONTAINERS
 from parti.entities._model.values.decoding import Reader
 from parti.entities._model.values.exact import descendants
-from parti.entities._model.values.hints import entry_hints, item_hints, members, options, stands_for
+from parti.entities._model.values.hints import (
+    entry_hints,
+    item_hints,
+    members,
+    options,
+    per_class,
+    stands_for,
+)
 from parti.entities._model.values.paths import refuse_too_deep
 from parti.entities._model.values.rejections import REJECTIONS
 from parti.entities._model.versions.described import declarations_of
@@ -44,6 +50,8 @@ _CHECKS: Final = (
 _CONVERSIONS: Final = ("strip_whitespace", "to_lower", "to_upper")
 _UNCHECKED_MARKERS: Final = ("Email", "Past", "Future")
 _INPUT_VALIDATORS: Final = ("BeforeValidator", "PlainValidator", "WrapValidator")
+
+_is_record: Final = per_class(records.is_record)
 
 Rule = Callable[[Any], str]  # returns why it rejects a value, or ""
 
@@ -157,10 +165,9 @@ def _key(hint: Any) -> Any:
     return repr(hint) if get_origin(hint) else hint
 
 
-@functools.cache
 def _validates(cls: type, *, outer: bool) -> bool:
     """Return whether the parts of a value are validated. pydantic trusts a nested record."""
-    return records.is_pydantic_dataclass(cls) if records.is_record(cls) else outer
+    return records.is_pydantic_dataclass(cls) if _is_record(cls) else outer
 
 
 def _may_be(value: Any, hint: Any) -> bool:

@@ -26,10 +26,11 @@ from parti.entities._model.values.sentinels import is_sentinel_type
 
 SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
 IMMUTABLE: Final = frozenset({*SCALARS, Decimal, UUID, date, datetime, time, timedelta})
+# A frozendict is no subclass of dict, but is read like one.
 FROZEN_DICTS: Final[tuple[type[dict[Any, Any]], ...]] = (
     (vars(builtins)["frozendict"],) if sys.version_info >= (3, 15) else ()
 )
-DICTS: Final = (dict, *FROZEN_DICTS)  # a frozendict is no subclass of dict
+DICTS: Final[tuple[type[dict[Any, Any]], ...]] = (dict, *FROZEN_DICTS)
 CONTAINERS: Final[tuple[type[Any], ...]] = (*DICTS, list, tuple, set, frozenset, deque)
 
 Column = list[Any]

@@ -300,7 +300,7 @@ def _may_become_builtin(values: Column) -> bool:
 
 def refill(container: Any, content: Any) -> Any:
     """Return a container with other content. A mutable one is changed in place."""
-    if isinstance(container, (tuple, frozenset, *FROZEN_DICTS)):
+    if issubclass(type(container), (tuple, frozenset, *FROZEN_DICTS)):
         return getattr(container, "_make", type(container))(content)
     container.clear()
     if isinstance(container, dict):
