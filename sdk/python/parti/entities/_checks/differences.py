@@ -70,8 +70,9 @@ class Differences:
             else:
                 default = default_of(cls, names.get(key, key))
                 yield gained(name, item, default, converted=self._converted)
-        for key, item in absent.items() if self._converted else ():
-            yield removed(f"{cls.__name__}.{key} in {self._title}", item)
+        if self._converted:
+            for key, item in absent.items():
+                yield removed(f"{cls.__name__}.{key} in {self._title}", item)
 
 
 def removed(name: str, plain: Any, *, is_default: bool = False) -> Difference:
@@ -114,11 +115,12 @@ def changed_classes(
     possible = {name for codec, _ in pairs for name in codec.unions.names}
     only = set()  # classes that an annotation named alone, which a release may rename
     for forms in saved:
-        for node in objects_in(unpack(forms.exact)) if forms.exact else ():
-            if node.get("t") == "record" and isinstance(node.get("c"), list):
-                before[name := node["c"][1].rpartition(".")[2]] += 1
-                only.update([name] if node["c"][2] else [])
-                possible.update(after)
+        if forms.exact:
+            for node in objects_in(unpack(forms.exact)):
+                if node.get("t") == "record" and isinstance(node.get("c"), list):
+                    before[name := node["c"][1].rpartition(".")[2]] += 1
+                    only.update([name] if node["c"][2] else [])
+                    possible.update(after)
         if forms.members and not forms.exact:
             possible.update(names_in(forms.members))
             for names in members_in(unpack(forms.plain), forms.members):

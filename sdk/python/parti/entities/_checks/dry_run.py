@@ -75,7 +75,9 @@ class DryRun:
         problems, unrecorded = shape_check.compare(recorded, served)
         for problem in problems:
             self._note(FAILS, f"{problem}, by {file.name}", "")
-        for name in () if problems else unrecorded:
+        if problems:
+            return
+        for name in unrecorded:
             self._note(_CHANGES, f"{file.name} lacks the current shape of {name}: record it", "")
 
     async def read_all(self, scan: Scan) -> None:

@@ -18,7 +18,8 @@ def adopt(shape: Shape, names: Collection[str]) -> None:
     renamed = {
         old: new
         for old in shape
-        for new in (names if "<" in old and old not in names else ())
+        if "<" in old and old not in names
+        for new in names
         if new not in shape and (_unnamed(old) == new or old == _unnamed(new))
     }
     if not renamed:

@@ -109,8 +109,10 @@ class Constraints:
                 meant = self._targets.setdefault(id(hint), target(hint))
                 self._find(meant, place, validated=validated)
         elif not records.is_model(cls):
-            for one in (hint, *(descendants(cls) if records.is_record(cls) else ())):
-                self._find_in_fields(one, validated=validated)
+            self._find_in_fields(hint, validated=validated)
+            if records.is_record(cls):
+                for child in descendants(cls):
+                    self._find_in_fields(child, validated=validated)
 
     def _find_in_fields(self, hint: Any, *, validated: bool) -> None:
         cls = get_origin(hint) or hint

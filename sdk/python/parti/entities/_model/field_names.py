@@ -27,9 +27,10 @@ def field_names(hints: Mapping[str, Any], is_library: Callable[[str], bool]) -> 
                 seen.add(name)
                 found[f"({name[0]})"].update(fields)
                 pending += ((f"{path}.{key}", inner) for key, inner in fields.items())
-                for child in descendants(option.cls) if records.is_record(option.cls) else ():
-                    if child.__module__ == option.cls.__module__ and "[" not in child.__name__:
-                        pending.append((f"({child.__name__})", child))
+                if records.is_record(option.cls):
+                    for child in descendants(option.cls):
+                        if child.__module__ == option.cls.__module__ and "[" not in child.__name__:
+                            pending.append((f"({child.__name__})", child))
     return found
 
 

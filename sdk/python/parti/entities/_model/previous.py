@@ -126,10 +126,11 @@ class Step:
         with self.conversion.reading_old():
             state, unknown = old.restored(version, data, key)
             given = old.state.decode(state)
-        for name, forms in saved_fields.split(unknown).items() if unknown else ():
-            if name in given:
-                self._check_read(old.state.codecs[name], forms.plain, given[name])
-            raise self._unread(f"data in {old.name}.{name}")
+        if unknown:
+            for name, forms in saved_fields.split(unknown).items():
+                if name in given:
+                    self._check_read(old.state.codecs[name], forms.plain, given[name])
+                raise self._unread(f"data in {old.name}.{name}")
         for name in new.logs:
             if given.pop(name, None):
                 text = "would come from a default or from `upgrade`: give the log another name"

@@ -25,9 +25,10 @@ def validate(codec: Codec, value: Any, saved: SavedFields = tuple) -> None:
     if not _JUDGE.refuses(lambda: codec.unpack(pack(value))):
         return
     refused, before, elsewhere = _refused(codec, value), defaultdict(list), []
-    for one, old in saved() if refused else ():
-        for path, form, _ in _refused(one, old):
-            before[one, path].append(form)
+    if refused:
+        for one, old in saved():
+            for path, form, _ in _refused(one, old):
+                before[one, path].append(form)
     for path, form, check in refused:
         if before[codec, path]:
             before[codec, path].pop()

@@ -334,7 +334,9 @@ def check_secrets(value: Any, converted: Any) -> None:
 def _with_arguments(value: Any, hint: Any) -> Any:
     """Return a copy of a generic model with the annotated arguments, or None unless it fits."""
     origin = generic_parts(type(value))[0]
-    for option in options(hint) if records.is_model(origin) else ():
+    if not records.is_model(origin):
+        return None
+    for option in options(hint):
         if generic_parts(option.cls)[0] is origin:
             object.__setattr__(model := copy.copy(value), "__class__", option.cls)
             with contextlib.suppress(ValidationError, TypeError):

@@ -167,8 +167,9 @@ class _Copying:
         cls = type(column[0])
         held: list[Values] = [*map(dict.copy, map(_DICT, column))]
         self._note(column)
-        for name in records.cache_names(cls) if self._without_hooks else ():
-            _run(map(dict.pop, held, repeat(name), repeat(None)))  # a serializer may have filled it
+        if self._without_hooks:
+            for name in records.cache_names(cls):  # a serializer may have filled it
+                _run(map(dict.pop, held, repeat(name), repeat(None)))
         if not all_of_types(_flat(map(dict.values, held)), IMMUTABLE):
             for name in set().union(*held):
                 having = [x for x in held if name in x]

@@ -340,8 +340,9 @@ def _read_record(node: dict[str, Any], scope: Scope) -> Any:
     cls = _record_class(node, scope)
     record = records.create(cls, _read_fields(node, cls, scope))
     extras = {name: read(item, scope) for name, item in node.get("x", {}).items()}
-    for field in (records.fields(cls) or {}).values() if extras.get(records.EXTRA) else ():
-        extras[records.EXTRA].pop(field.key, None)
+    if extras.get(records.EXTRA):
+        for field in (records.fields(cls) or {}).values():
+            extras[records.EXTRA].pop(field.key, None)
     private = cls.__private_attributes__.keys() if records.is_model(cls) else set()
     hooked = node.get("h") or private - extras.keys() - records.attributes(record).keys()
     if (hooked and issubclass(cls, scope)) or isinstance(record, msgspec.Struct):

@@ -56,7 +56,9 @@ class Owners:
         for owner, node in in_plain(value, unpack(saved.plain), saved=True):
             if found := undeclared(owner, node):
                 self._unknown.setdefault(id(owner), _Unknown()).plain = found
-        for owner, node in in_exact(value, unpack(saved.exact), saved=True) if saved.exact else ():
+        if not saved.exact:
+            return
+        for owner, node in in_exact(value, unpack(saved.exact), saved=True):
             if found := undeclared(owner, node["v"]):
                 unknown = self._unknown.setdefault(id(owner), _Unknown())
                 unknown.exact = found

@@ -105,7 +105,9 @@ class Described:
         self._declared[cls] = declarations_of(cls)
         for declaration in self._declared[cls].values():
             self.type_of(declaration.hint, by_value=_holds_enum_values(cls))
-        for child in descendants(cls) if records.fields(cls) is not None else ():
+        if records.fields(cls) is None:
+            return
+        for child in descendants(cls):
             # pydantic creates a subclass such as `Page[Row]` whenever any code writes it.
             if "[" not in child.__name__ and not self.modules.is_other_version(child.__module__):
                 self._add(child)
@@ -118,8 +120,9 @@ class Described:
 
     def _definition(self, cls: Any) -> Definition:
         found = self._members(self._declared[cls], by_value=_holds_enum_values(cls))
-        for name, one in cls.__members__.items() if issubclass(cls, Enum) else ():
-            found[name] = Member("", shapes.COMPUTED, _constant(one.value))
+        if issubclass(cls, Enum):
+            for name, one in cls.__members__.items():
+                found[name] = Member("", shapes.COMPUTED, _constant(one.value))
         config = getattr(cls, "__struct_config__", None)
         if config and config.tag is not None:
             found[config.tag_field] = Member(f"{shapes.LITERAL}[{config.tag!r}]")

@@ -69,7 +69,9 @@ class Origins:
 
 def show_removed(raw: Any, forms: Forms) -> Iterator[tuple[type, str]]:
     """Set the saved attributes that the classes of a value now lack; yield each with its class."""
-    for one, node in [*in_exact(raw, unpack(forms.exact), saved=True)] if forms.exact else ():
+    if not forms.exact:
+        return
+    for one, node in [*in_exact(raw, unpack(forms.exact), saved=True)]:
         if records.fields(type(one)) is not None and hasattr(one, "__dict__"):
             attributes: Any = vars(one)
             for name in (name for name in node["v"] if not hasattr(one, name)):
@@ -79,6 +81,8 @@ def show_removed(raw: Any, forms: Forms) -> Iterator[tuple[type, str]]:
 
 def hide_removed(returned: Any, shown: set[tuple[type, str]]) -> None:
     """Undo `show_removed` in the result of `upgrade`, which may hold copies of the objects."""
-    for one in reachable([returned]).values() if shown else ():
+    if not shown:
+        return
+    for one in reachable([returned]).values():
         for name in (name for cls, name in shown if cls is type(one)):
             vars(one).pop(name, None)

@@ -66,7 +66,9 @@ class Recorded:
                 for change in changes:
                     cause = now[version].live_import(change.owner, latest) if where else ""
                     yield change.describe(kind) + where + cause
-        for one, other in () if kind in self.outdated else lookalikes(latest.shape):
+        if kind in self.outdated:
+            return
+        for one, other in lookalikes(latest.shape):
             if all(latest.modules.is_library(latest.classes[x].__module__) for x in (one, other)):
                 continue  # the application cannot add tags to these
             within = names_within([Choice(one), Choice(other)], latest.shape)

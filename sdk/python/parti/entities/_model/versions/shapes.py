@@ -83,8 +83,9 @@ def parts_of(choices: Type) -> Iterator[Type]:
     """Yield a type and the types of its arguments at every depth."""
     yield choices
     for choice in choices:
-        for argument in choice.args if choice.name != LITERAL else ():
-            yield from parts_of(argument)
+        if choice.name != LITERAL:
+            for argument in choice.args:
+                yield from parts_of(argument)
 
 
 def names_within(choices: Iterable[Choice], shape: Shape) -> set[str]:
