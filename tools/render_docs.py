@@ -23,11 +23,11 @@ from parti.entities.__main__ import main as entities_main
 from parti_cli.kube.entity_database import COMMANDS as DATABASE_COMMANDS
 from parti_cli.main import root as cli_root
 from parti_cli.plugin import plugin
+from parti_common.settings.definitions import Setting
+from parti_common.settings.kinds import Number
 from parti_host.pages import METRICS as HOST_METRICS
 from parti_host.settings import SETTINGS as HOST_SETTINGS
 from parti_operator.metrics import Metrics
-from parti_server.settings.definitions import Setting
-from parti_server.settings.kinds import Number
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
 from parti_shard.state_machine.commands import (
     Announce,

@@ -11,11 +11,11 @@ import msgspec
 
 from parti.entities._hosting import Store, entity_limits, store_at, store_from_file
 from parti_common.logs import LogFormat
+from parti_common.settings.definitions import setting, settings_of
+from parti_common.settings.kinds import BadValueError, BindAddress, Choice, Number, without_quotes
 from parti_host import limits
 from parti_http1_client.dialling import Endpoint
-from parti_server.settings.definitions import setting, settings_of
-from parti_server.settings.kinds import BadValueError, BindAddress, Choice, Number, without_quotes
-from parti_server.settings.worker_url import worker_endpoint
+from parti_server.worker_url import worker_endpoint
 
 _SPAN_MS_MAX: Final = entity_limits.SPAN_S_MAX * 1000
 

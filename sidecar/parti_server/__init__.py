@@ -1,1 +1,1 @@
-"""What the sidecar and the entity host share as server processes: HTTP, settings and open files."""
+"""What the sidecar and the entity host share as server processes: HTTP, URLs and open files."""

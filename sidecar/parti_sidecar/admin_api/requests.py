@@ -5,8 +5,8 @@ import secrets
 from contextlib import suppress
 
 from parti_common.net.addresses import is_ip, split_address
+from parti_common.settings.kinds import CAPACITY, LABEL, BadValueError, Kind
 from parti_proto import admin_pb2
-from parti_server.settings.kinds import CAPACITY, LABEL, BadValueError, Kind
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import MemberId
 from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, NEWEST_LEVEL

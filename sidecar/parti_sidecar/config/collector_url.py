@@ -4,7 +4,7 @@ from urllib.parse import SplitResult, urlsplit
 
 import msgspec
 
-from parti_server.settings.kinds import BadValueError
+from parti_common.settings.kinds import BadValueError
 
 
 class CollectorUrl(msgspec.Struct, frozen=True):

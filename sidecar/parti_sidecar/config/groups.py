@@ -3,7 +3,7 @@
 from fnmatch import fnmatchcase
 from typing import Final
 
-from parti_server.settings.definitions import Setting
+from parti_common.settings.definitions import Setting
 from parti_sidecar.config.settings import SETTINGS
 
 # A setting belongs to the first heading that has a pattern for its name.

@@ -9,7 +9,7 @@ from parti_common.net.backoff import Backoff, Schedule
 from parti_http1_client.connection import fetch
 from parti_http1_client.dialling import NOT_LISTENING
 from parti_http1_client.health import FAILURES_MAX, POLL_S, HealthCheck
-from parti_server.settings.worker_url import worker_endpoint
+from parti_server.worker_url import worker_endpoint
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.gateway.grpc_health import GrpcHealthCheck
 from parti_sidecar.http_worker.answers import Verdict, verdict_of

@@ -10,7 +10,7 @@ import asyncio
 from collections import Counter
 
 from parti_http1_client.health import FAILURES_MAX, POLL_S, HealthCheck
-from parti_server.settings.worker_url import worker_endpoint
+from parti_server.worker_url import worker_endpoint
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_api.ownership import Ownership
 from parti_sidecar.http_worker.attachment import Attachment

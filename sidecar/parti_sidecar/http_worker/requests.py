@@ -2,7 +2,7 @@
 
 from urllib.parse import quote_from_bytes
 
-from parti_server.settings.worker_url import WorkerEndpoint
+from parti_server.worker_url import WorkerEndpoint
 from parti_shard.ids import PartitionId
 from parti_shard.state_machine.splits import Splits
 

@@ -20,7 +20,7 @@ from google.protobuf.message import DecodeError
 from parti_common import overload
 from parti_common.net import backoff
 from parti_common.text.passwords import reported_text
-from parti_server.settings.worker_url import worker_endpoint
+from parti_server.worker_url import worker_endpoint
 from parti_shard.errors import Executed, Failure, Reason
 from parti_shard.messages.batches import (
     Chunks,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from parti_server.settings.kinds import BadValueError
-from parti_server.settings.worker_url import UrlPath, WorkerUrl
+from parti_common.settings.kinds import BadValueError
+from parti_server.worker_url import UrlPath, WorkerUrl
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from parti_cli.dev.launching import import_path_environment
-from parti_server.settings.kinds import BadValueError
+from parti_common.settings.kinds import BadValueError
 from parti_sidecar.config.settings import EvictPath, Routes, ServerUrl
 from parti_sidecar.config.sources import ConfigError, dump_config, load_config, parse_arguments
 from parti_sidecar.gateway.service import GatewayService

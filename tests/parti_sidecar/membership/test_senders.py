@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import msgspec
 import pytest
 
-from parti_server.settings.kinds import LABEL, BadValueError
+from parti_common.settings.kinds import LABEL, BadValueError
 from parti_shard.errors import PartiError
 from parti_shard.ids import MemberId
 from parti_shard.senders import sender_name

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from parti_common.formats.trace_context import Parent
+from parti_common.settings.kinds import BadValueError
 from parti_server.http.exchange import Handler, HttpRequest, HttpResponse
 from parti_server.http.server import HttpServer
-from parti_server.settings.kinds import BadValueError
 from parti_sidecar.config.collector_url import CollectorUrl
 from parti_sidecar.metrics.meters import SpanCounts
 from parti_sidecar.tracing import exporter

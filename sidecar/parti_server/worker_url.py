@@ -8,8 +8,8 @@ from ipaddress import ip_address
 
 import msgspec
 
+from parti_common.settings.kinds import BadValueError, SocketPath, host_and_port
 from parti_http1_client.dialling import Endpoint
-from parti_server.settings.kinds import BadValueError, SocketPath, host_and_port
 
 MESSAGES_PATH = "/messages"
 PATH_BYTES_MAX = 1_024

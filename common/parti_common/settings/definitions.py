@@ -1,4 +1,4 @@
-"""Defines settings as the fields of a dataclass, for the sidecar and the entity host."""
+"""Defines settings as the fields of a dataclass, for the sidecar, the host and the operator."""
 
 from collections.abc import Iterable
 from dataclasses import MISSING, Field, field
@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from parti_server.settings.kinds import Kind
+from parti_common.settings.kinds import Kind
 
 
 class Setting(msgspec.Struct, frozen=True):
