@@ -11,8 +11,8 @@ import msgspec
 
 from parti.entities._hosting import Store, entity_limits, store_at, store_from_file
 from parti_common.logs import LogFormat
-from parti_common.settings.definitions import setting, settings_of
-from parti_common.settings.kinds import BadValueError, BindAddress, Choice, Number, without_quotes
+from parti_common.settings.definitions import read_values, setting, settings_of
+from parti_common.settings.kinds import BadValueError, BindAddress, Choice, Number
 from parti_host import limits
 from parti_http1_client.dialling import Endpoint
 from parti_server.worker_url import worker_endpoint
@@ -117,13 +117,8 @@ SETTINGS: Final = settings_of(fields(HostConfig), "PARTI_HOST_")
 
 def read_settings(environment: Mapping[str, str]) -> HostConfig:
     """Read the settings; raise ValueError with the name of a variable that is wrong."""
-    values: dict[str, Any] = {}
+    values = read_values(SETTINGS, environment)
     for row in SETTINGS:
-        if text := environment.get(row.env_name, "").strip():
-            try:
-                values[row.name] = row.kind.parse(without_quotes(text))
-            except BadValueError as error:
-                raise ValueError(f"{row.env_name}: {error}") from None
-        elif row.default is MISSING:
+        if row.default is MISSING and row.name not in values:
             raise ValueError(f"{row.env_name} is not set: see parti-host --help")
     return HostConfig(**values)

@@ -240,7 +240,7 @@ def test_labels_of_pod_monitors_reach_the_operator() -> None:
     values = {"monitoring": {"podMonitor": {"labels": labels}}}
     variables = {row["name"]: row.get("value") for row in _variables(values)}
     config = load_config([], {name: str(value) for name, value in variables.items() if value})
-    assert config.pod_monitor_labels == labels
+    assert dict(config.pod_monitor_labels) == labels
     assert not any("POD_MONITOR" in row["name"] for row in _variables({}))
 
 

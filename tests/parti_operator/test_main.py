@@ -31,7 +31,7 @@ main.main()
     ("argv", "environ", "words"),
     [
         (["--nonsense"], {}, "unrecognized arguments"),
-        (["--log-level", "loud"], {}, "log_level: must be one of"),
+        (["--log-level", "loud"], {}, "--log-level: must be debug"),
         ([], {"PARTI_OPERATOR_FAILPOINT": "sometimes"}, "PARTI_OPERATOR_FAILPOINT"),
     ],
 )

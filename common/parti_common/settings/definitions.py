@@ -1,12 +1,12 @@
 """Defines settings as the fields of a dataclass, for the sidecar, the host and the operator."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import MISSING, Field, field
 from typing import Any
 
 import msgspec
 
-from parti_common.settings.kinds import Kind
+from parti_common.settings.kinds import BadValueError, Kind, without_quotes
 
 
 class Setting(msgspec.Struct, frozen=True):
@@ -55,3 +55,25 @@ def settings_of(fields: Iterable[Field[Any]], prefix: str) -> tuple[Setting, ...
         )
         for x in fields
     )
+
+
+def read_values(
+    settings: Iterable[Setting], environ: Mapping[str, str], flags: Mapping[str, str] | None = None
+) -> dict[str, Any]:
+    """Return the given values by name. A flag wins over a variable, and an empty variable is unset.
+
+    Raises BadValueError, whose message begins with the flag or the variable.
+    """
+    values: dict[str, Any] = {}
+    for row in settings:
+        if flags and row.name in flags:
+            source, text = row.flag, flags[row.name]
+        elif text := environ.get(row.env_name, "").strip():
+            source = row.env_name
+        else:
+            continue
+        try:
+            values[row.name] = row.kind.parse(without_quotes(text))
+        except BadValueError as error:
+            raise BadValueError(f"{source}: {error}") from None
+    return values

@@ -14,12 +14,12 @@ from typing import Protocol
 import msgspec
 
 from parti_common.net.addresses import join_address, split_address
-from parti_common.text.quantities import BYTES, MILLISECONDS, read_number
+from parti_common.text.quantities import BYTES, MILLISECONDS, SECONDS, read_number
 from parti_common.text.user_input import unquoted
 
 SOCKET_PATH_BYTES_MAX = 99  # sockaddr_un allows 107, minus the ".streams" suffix
 ADDRESS_BYTES_MAX = 255  # the limit for addresses in the Raft log
-_UNITS = {"MS": MILLISECONDS, "BYTES": BYTES}
+_UNITS = {"MS": MILLISECONDS, "SECONDS": SECONDS, "BYTES": BYTES}
 _TRUE = frozenset({"true", "yes", "on", "1"})
 _FALSE = frozenset({"false", "no", "off", "0"})
 

@@ -218,7 +218,7 @@ class Operator:
             dependencies.sidecars,
             fleet,
             sidecar_image=self._config.sidecar_image,
-            pod_monitor_labels=self._config.pod_monitor_labels,
+            pod_monitor_labels=dict(self._config.pod_monitor_labels),
             reads_nodes=NODE in self._kinds,
             optional_kinds=lambda: self._resync.known_optional,
         )

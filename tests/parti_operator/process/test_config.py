@@ -36,17 +36,17 @@ def test_flags_win_over_variables_and_empty_variables_count_as_not_given() -> No
 @pytest.mark.parametrize(
     ("argv", "words"),
     [
-        (["--namespaces", "UPPER"], "namespaces: 'UPPER'"),
+        (["--namespaces", "UPPER"], "--namespaces: .*'UPPER'"),
         (["--namespaces", "a", "--all-namespaces", "true"], "cannot be listed"),
-        (["--all-namespaces", "perhaps"], "all_namespaces: must be true or false"),
-        (["--concurrency", "0"], "concurrency: must be a number from 1 to 256"),
-        (["--resync-seconds", "many"], "resync_seconds: must be a number"),
-        (["--http-address", "8080"], "http_address: must be ip:port"),
-        (["--http-address", "localhost:8080"], "http_address: must be ip:port"),
-        (["--http-address", "[::]:8080²"], "http_address: must be ip:port"),
-        (["--http-address", "[::]:99999"], "http_address: must be ip:port"),
-        (["--log-level", "loud"], "log_level: must be one of debug, info, warning, error"),
-        (["--lease-name", "Not a name"], "lease_name"),
+        (["--all-namespaces", "perhaps"], "--all-namespaces: must be true or false"),
+        (["--concurrency", "0"], "--concurrency: must be 1 to 256"),
+        (["--resync-seconds", "many"], "--resync-seconds: .*'many'"),
+        (["--http-address", "8080"], "--http-address: must"),
+        (["--http-address", "localhost:8080"], "--http-address: must"),
+        (["--http-address", "[::]:8080²"], "--http-address: must"),
+        (["--http-address", "[::]:99999"], "--http-address: must"),
+        (["--log-level", "loud"], "--log-level: must be debug or info"),
+        (["--lease-name", "Not a name"], "--lease-name"),
         (["--pod-monitor-labels", "release=prometheus"], "must be a JSON object of strings"),
         (["--pod-monitor-labels", '{"a": 1}'], "must be a JSON object of strings"),
         (["--nonsense"], "unrecognized arguments"),
@@ -55,6 +55,16 @@ def test_flags_win_over_variables_and_empty_variables_count_as_not_given() -> No
 def test_the_error_names_the_invalid_setting(argv: list[str], words: str) -> None:
     with pytest.raises(ConfigError, match=words):
         load_config(argv, {})
+
+
+def test_the_error_names_an_invalid_variable() -> None:
+    with pytest.raises(ConfigError, match="PARTI_OPERATOR_ROLLS_MAX: must be 0 to 10000, not -1"):
+        load_config([], {"PARTI_OPERATOR_ROLLS_MAX": "-1"})
+
+
+def test_an_empty_flag_overrides_its_variable() -> None:
+    config = load_config(["--namespaces", ""], {"PARTI_OPERATOR_NAMESPACES": "a b;c"})
+    assert config.namespaces == ("default",)
 
 
 def test_settings_tolerate_units_case_and_whitespace() -> None:
@@ -68,7 +78,7 @@ def test_settings_tolerate_units_case_and_whitespace() -> None:
     assert config.log_level is LogLevel.WARNING
     with pytest.raises(ConfigError, match="not '1,000'"):
         load_config(["--resync-seconds", "1,000"], {})
-    with pytest.raises(ConfigError, match="sidecar_image: has quotes"):
+    with pytest.raises(ConfigError, match="--sidecar-image: has quotes"):
         load_config(["--sidecar-image", '"a/b:1"'], {})
 
 
