@@ -11,6 +11,7 @@ from msgspec import Raw
 from parti.entities._hosting import (
     DIGEST,
     Call,
+    Place,
     Plan,
     is_json_state,
     json_digest,
@@ -93,12 +94,18 @@ class RemoteKind:
         for method in entry.fan_out:
             self.methods[method].fan_out = True
         self.logs = entry.logs
+        self.upgrades = entry.upgrades
         self._fields = entry.fields
+        self._defaults = entry.defaults
         self._initial = state_fields(entry.version, b"null")
 
-    def field_names(self) -> dict[str, list[str]]:
+    def places(self) -> dict[str, Place]:
         """Return the fields that the manifest lists. A log counts, because it may have been one."""
-        return {x: names if x else [*names, *self.logs] for x, names in self._fields.items()}
+        found = {x: Place({*y}, {**self._defaults.get(x, {})}) for x, y in self._fields.items()}
+        if "" in found:
+            found[""].names.update(self.logs)
+            found[""].defaults.update({name: [] for name in self.logs})
+        return found
 
     def missing_functions(self, _after: int, /) -> list[str]:
         """Return no errors, because a manifest does not describe conversions."""

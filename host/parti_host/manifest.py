@@ -1,6 +1,6 @@
 """The manifest in which an application lists its kinds and methods."""
 
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta
@@ -28,6 +28,8 @@ class KindEntry(msgspec.Struct, frozen=True):
     resumable: dict[str, Resumable] = {}
     fan_out: tuple[str, ...] = ()  # the subscriptions whose equal calls share their runs
     fields: dict[str, list[str]] = {}  # the names in its state, by the path of their object
+    defaults: dict[str, dict[str, Any]] = {}  # of those fields, by the same paths
+    upgrades: bool = True  # it converts the states of lower versions
 
 
 class Manifest(msgspec.Struct, frozen=True):

@@ -177,13 +177,18 @@ async def test_a_null_state_deletes_only_with_deleted(box, app, store, fields, s
 
 
 @pytest.mark.slow
-async def test_the_host_ends_if_the_application_renames_a_field(box, app):
-    app.more = {"fields": {"": ["lines"]}}
+@pytest.mark.parametrize("version", [1, 2])
+async def test_the_host_ends_if_the_application_renames_a_field(box, app, version):
+    async def with_typo(turn):
+        return {"ok": 1, "state": {"lines": ["a"], "nmae": ""}}
+
+    app.turns["add"] = with_typo
+    app.more = {"fields": {"": ["lines", "nmae"]}, "defaults": {"": {"nmae": ""}}}
     await box.restart()
     await box.entity(Log, "a").add()
-    app.more = {"fields": {"": ["lines", "note"]}, "logs": []}  # the digest counts the keys
+    app.more = {"fields": {"": ["lines", "name"]}}  # the digest counts the keys
     await box.entity(Log, "a").add()
-    app.more = {"fields": {"": ["rows"]}}
-    with pytest.raises(TypeError, match=r"drops the field `lines` of Log and adds `rows`"):
+    app.version, app.more = version, {"fields": {"": ["rows", "name"]}, "upgrades": False}
+    with pytest.raises(TypeError, match=r"drops the field `lines` of Log and adds .*`rows`"):
         await asyncio.wait_for(box._running, 30)
     box.host = None

@@ -61,6 +61,12 @@ ENTITIES = (
         f"{ENTITY_TEST}[version]",
     ),
     row(
+        "The entities and entries of a kind that a starting worker searches for a dropped field",
+        f"{entities.SEARCHED_ROWS_MAX:,} rows, or {size(entities.SEARCHED_BYTES_MAX)}",
+        "The field counts as having values, so a release that also adds a field does not start.",
+        "parti/entities/test_renames.py::test_a_search_that_reaches_its_limit_refuses",
+    ),
+    row(
         "The delay or the period of a reminder",
         f"{entities.SPAN_S_MAX // (365 * 86_400):,} years",
         _TURN_FAILS,

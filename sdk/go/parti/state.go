@@ -164,32 +164,6 @@ func layout(t reflect.Type) reflect.Type {
 	return t
 }
 
-// fieldNames returns the JSON names of the structs in a state, by paths such as "orders.address". The
-// host compares them with those of earlier releases. Only a type's first path leads further.
-func fieldNames(state reflect.Type) map[string][]string {
-	type place struct {
-		reflect.Type
-		path string
-	}
-	names, seen := map[string][]string{"": {}}, map[reflect.Type]bool{}
-	for pending := []place{{state, ""}}; len(pending) > 0; pending = pending[1:] {
-		t, path := layout(pending[0].Type), pending[0].path
-		if !holdsStructs(pending[0].Type) {
-			continue
-		}
-		for t.Kind() != reflect.Struct {
-			t = layout(t.Elem())
-		}
-		for _, f := range shapeOf(t).fields {
-			if names[path] = append(names[path], f.key); !seen[t] {
-				pending = append(pending, place{f.Type, strings.TrimPrefix(path+"."+f.key, ".")})
-			}
-		}
-		seen[t] = true
-	}
-	return names
-}
-
 // stateReader removes the unknown fields from saved JSON, and adds the defaults of missing ones.
 type stateReader struct {
 	whole   bool

@@ -144,6 +144,21 @@ func TestTheManifestListsTheFieldsOfEachStruct(t *testing.T) {
 	response := httptest.NewRecorder()
 	hosted(parti.NewKind[node]("Gauge")).ServeHTTP(response, httptest.NewRequest("GET", "/parti/manifest", nil))
 	contains(t, response.Body.String(), `"fields":{"":["items","Next","At"],"Next":["items","Next","At"],"items":["ID","N"]}`)
+	contains(t, response.Body.String(), `"At":"0001-01-01T00:00:00Z"`, `"items":{"ID":0,"N":0}`, `"upgrades":false`)
+}
+
+func TestTheManifestListsDefaultsAndWhetherAVersionConverts(t *testing.T) {
+	type gauge struct {
+		Limit int
+		Last  item
+		Long  string
+	}
+	kind := parti.NewKind[gauge]("Gauge").WithDefaults(gauge{5, item{N: 2}, strings.Repeat("x", 300)})
+	kind.WithVersion(2, func(json.RawMessage, int) (gauge, error) { return gauge{}, nil })
+	response := httptest.NewRecorder()
+	hosted(kind).ServeHTTP(response, httptest.NewRequest("GET", "/parti/manifest", nil))
+	const defaults = `"defaults":{"":{"Last":{"ID":0,"N":2},"Limit":5},"Last":{"ID":0,"N":2}}`
+	contains(t, response.Body.String(), defaults, `"upgrades":true`)
 }
 
 func TestASavedFieldThatIsNotReadIsLoggedOnce(t *testing.T) {

@@ -113,6 +113,19 @@ test("the manifest lists the declared fields of a state", async (t) => {
   assert.match(text, /"fields":\{"":\["items","coupon"\]\}/);
 });
 
+test("the manifest lists short defaults, and whether a version converts", async (t) => {
+  const described = async (kind: Kind) => {
+    const response = await manifest(await listen(t, handler(kind)));
+    return (await response.json()) as { digest: string; kinds: { A: Record<string, unknown> } };
+  };
+  const one = await described(entity("A", { state: { n: 1, long: "x".repeat(300) }, version: 2 }));
+  assert.deepEqual([one.kinds.A.defaults, one.kinds.A.upgrades], [{ "": { n: 1 } }, false]);
+  const other = await described(entity("A", { state: { n: 2, long: "" }, version: 2 }));
+  assert.equal(other.digest, one.digest);
+  const converting = entity("A", { state: { n: 1 }, version: 2, upgrade: () => ({}) });
+  assert.equal((await described(converting)).kinds.A.upgrades, true);
+});
+
 test("the manifest has protocol 2 only for logs and resumable turns", async (t) => {
   const Resuming = entity("Other", { state: {}, turns: { a: resumable(async function* () {}) } });
   const protocolOf = async (...kinds: Kind[]) => {

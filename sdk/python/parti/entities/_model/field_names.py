@@ -1,37 +1,47 @@
 """Lists the names under which a kind saves its values, so that a worker can notice a rename."""
 
+import contextlib
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import Any
 
 from parti.entities._model.values import records
 from parti.entities._model.values.exact import descendants
 from parti.entities._model.values.hints import Option, bare, members, options
+from parti.entities._model.values.plain import pack, unpack
 
 
-def field_names(hints: Mapping[str, Any], is_library: Callable[[str], bool]) -> dict[str, set[str]]:
-    """Return the saved names at each place, as `ServedKind.field_names` describes them.
+@dataclass
+class Place:
+    """The fields of a kind, of one class, or of the records at one path."""
+
+    names: set[str] = field(default_factory=set)
+    defaults: dict[str, Any] = field(default_factory=dict)  # those that are known, as saved
+    aliases: set[str] = field(default_factory=set)  # more names that the code reads
+    is_positional: bool = False  # a record is saved without its names
+
+
+def places_of(hints: Mapping[str, Any], defaults: dict[str, Any]) -> dict[str, Place]:
+    """Return the places of a kind, as `ServedKind.places` describes them.
 
     A record is listed under its path, which outlasts a rename of its class, and under its class,
-    which tells the members of a union apart. A library may convert its classes' old data itself.
+    which tells the members of a union apart.
     """
-    found: dict[str, set[str]] = defaultdict(set, {"": {*hints}})
+    found: dict[str, Place] = defaultdict(Place, {"": Place({*hints}, defaults)})
     pending, seen = [*hints.items()], set()
     for path, hint in pending:
         for option in _records_in(hint, []):
-            if is_library(option.cls.__module__):
-                continue
-            fields = _saved_fields(option)
-            found[path].update(fields)
+            _add(found[path], option)
             if (name := _name(option)) not in seen:
                 seen.add(name)
-                found[f"({name[0]})"].update(fields)
-                pending += ((f"{path}.{key}", inner) for key, inner in fields.items())
+                _add(found[f"({name[0]})"], option)
+                pending += ((f"{path}.{key}", x) for key, x in _saved_fields(option).items())
                 if records.is_record(option.cls):
                     for child in descendants(option.cls):
                         if child.__module__ == option.cls.__module__ and "[" not in child.__name__:
                             pending.append((f"({child.__name__})", child))
-    return found
+    return {**found}
 
 
 def _name(option: Option) -> tuple[str, str]:
@@ -43,6 +53,20 @@ def _saved_fields(option: Option) -> dict[str, Any]:
     if (declared := records.fields(option.cls)) is None:
         return members(option.hint)
     return {x.key: records.field_hints(option)[name] for name, x in declared.items()}
+
+
+def _add(place: Place, option: Option) -> None:
+    """Add the fields of a record or TypedDict to a place."""
+    cls = option.cls
+    place.names.update(_saved_fields(option))
+    for name, one in (records.fields(cls) or {}).items():
+        with contextlib.suppress(Exception):  # it has no default, or its factory needs other values
+            place.defaults[one.key] = unpack(pack(records.default(cls, name, {})))
+    if records.is_model(cls):
+        for info in cls.model_fields.values():
+            choices = getattr(info.validation_alias, "choices", [info.validation_alias])
+            place.aliases.update(x for x in choices if isinstance(x, str))
+    place.is_positional |= getattr(getattr(cls, "__struct_config__", None), "array_like", False)
 
 
 def _records_in(hint: Any, visited: list[Any]) -> Iterator[Option]:

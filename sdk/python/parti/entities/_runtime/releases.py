@@ -1,39 +1,32 @@
-"""Records the kinds and fields that releases have served, and refuses a release with a rename.
+"""Refuses a release that would read saved values as defaults, and records each other release.
 
-In saved data, a rename looks like a removal and an addition, and the new name reads as a default.
-So a release may add names or drop names, as a rollback does, but may not do both in one place.
-`docs/reference/stored-formats.md` describes the record.
+An ordinary start reads only the record of releases. Saved entities are searched if the release
+both drops and adds names.
 """
 
 import contextlib
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
-import msgspec
-
+from parti.entities._model.field_names import Place
 from parti.entities._runtime.code import ServedKind
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.database_errors import DatabaseUnavailableError
+from parti.entities._runtime.dropped_values import Search
+from parti.entities._runtime.release_history import (
+    Change,
+    History,
+    KindRecord,
+    Name,
+    Release,
+    digest_of,
+)
+
+_START_OVER: Final = "In development, `parti entities reset STORE` deletes all saved entities"
 
 
 class RenamedError(TypeError):
     """A release would read saved data as defaults, because it has another name for that data."""
-
-
-class _Kind(msgspec.Struct):
-    version: int
-    fields: dict[str, list[str]]  # as `ServedKind.field_names`
-
-
-class Release(msgspec.Struct):
-    """What one release of an application serves."""
-
-    kinds: dict[str, _Kind]
-    retired: list[str] = []
-
-
-_encode: Final = msgspec.json.Encoder(order="sorted").encode
-_decode: Final = msgspec.json.Decoder(Release).decode
 
 
 class Releases:
@@ -46,72 +39,82 @@ class Releases:
             raise ValueError(f"the kind {min(both)} is both served and retired")
         self._common = common
         self._kinds = kinds
-        self._own = Release({name: _described(x) for name, x in kinds.items()}, sorted({*retired}))
+        self._places = {name: kind.places() for name, kind in kinds.items()}
+        self._own = Release(
+            {name: _described(kind, self._places[name]) for name, kind in kinds.items()},
+            sorted({*retired}),
+            defaults={name: _digests(places) for name, places in self._places.items()},
+        )
         self._is_recorded = False
 
     async def check(self) -> None:
         """Raise RenamedError for an unconverted change, or DatabaseUnavailableError."""
         common = self._common
-        if recorded := [*map(_decode, await common.ask(common.database.releases()))]:
-            saved = await common.ask(common.database.kinds())
-            found = [*renames(self._own, recorded, saved)]
+        history = History(await common.ask(common.database.releases()))
+        saved = await common.ask(common.database.kinds())
+        gone, new = history.renamed_kinds(self._own, saved)
+        found = [_renamed_kind(gone, new)] if gone and new else []
+        for name in sorted(self._kinds.keys() & {*saved}):
+            found += await self._renamed_fields(history, self._kinds[name])
             # A version that has run must stay as it is: a new function could convert data twice.
-            for name in sorted(self._kinds.keys() & {*saved}):
-                if versions := [x.kinds[name].version for x in recorded if name in x.kinds]:
-                    found += self._kinds[name].missing_functions(max(versions))
-            if found:
-                raise RenamedError("; ".join(dict.fromkeys(found)))
+            if version := history.highest_version(name):
+                found += self._kinds[name].missing_functions(version)
+        if found:
+            raise RenamedError(f"{'; '.join(dict.fromkeys(found))}. {_START_OVER}")
 
     async def record(self) -> None:
         """Add the release unless that is done. Call it only for the cluster's own database."""
         if not self._is_recorded:
+            common = self._common
             with contextlib.suppress(DatabaseUnavailableError):  # logged, and the caller retries
-                await self._common.ask(self._common.database.add_release(_encode(self._own)))
+                history = History(await common.ask(common.database.releases()))
+                await common.ask(common.database.add_release(history.row_for(self._own)))
                 self._is_recorded = True
 
-
-def renames(own: Release, recorded: Sequence[Release], saved: Collection[str]) -> Iterator[str]:
-    """Yield an error for each possible rename that affects one of the `saved` kinds."""
-    known = {name for release in recorded for name in release.kinds}
-    retired = {name for release in (own, *recorded) for name in release.retired}
-    gone = known.intersection(saved) - own.kinds.keys() - retired
-    if gone and (new := own.kinds.keys() - known - {*saved}):
-        yield (
-            f"this release drops the kind {_listed(gone)}, which has saved entities, and adds "
-            f"{_listed(new)}: if that is a rename, keep the saved name, as in name={min(gone)!r}. "
-            f"Otherwise erase those entities, serve both kinds for one release, or give "
-            f"EntityWorker retired={sorted(gone)}"
-        )
-    for name in sorted(own.kinds.keys() & {*saved}):
-        kind = own.kinds[name]
-        earlier = [x.kinds[name] for x in recorded if name in x.kinds]
-        for place, fields in kind.fields.items():
-            others = (x.fields.get(place) for x in earlier if x.version == kind.version)
-            if change := _renamed({*fields}, [{*x} for x in others if x is not None]):
-                where = f"{name}.{place}" if place and place[0] != "(" else f"{name} {place}"
-                yield (
-                    f"this release drops the field {_listed(change[0])} of {where.strip()} and "
-                    f"adds {_listed(change[1])}, so saved values would read as defaults: raise "
-                    "the kind's version and convert them, or keep the field"
-                )
+    async def _renamed_fields(self, history: History, kind: ServedKind) -> list[str]:
+        places = self._places[kind.name]
+        change = history.change(kind.name, self._own.kinds[kind.name], places)
+        why = change.dropped and await Search(self._common, kind, places, change).objection()
+        return [_renamed_field(kind.name, change, why)] if why else []
 
 
-def _renamed(own: set[str], earlier: list[set[str]]) -> tuple[set[str], set[str]] | None:
-    """Return the names that a release drops and adds, compared with any one of the earlier ones.
-
-    Those are in the order of their last starts. If a later one differs from one of them in that
-    way, the kind had no entities then, so that one no longer counts.
-    """
-    for at, one in enumerate(earlier):
-        is_settled = any(one - later and later - one for later in earlier[at + 1 :])
-        if not is_settled and (gone := one - own) and (new := own - one):
-            return gone, new
-    return None
+def _renamed_field(kind: str, change: Change, why: str) -> str:
+    return (
+        f"this release drops the field {_fields(kind, change.dropped)} and adds "
+        f"{_fields(kind, change.added)}, so saved values would read as defaults, and {why}: keep "
+        "the field, or convert it in a new version, with `upgrade` or with Python's `previous`"
+    )
 
 
-def _described(kind: ServedKind) -> _Kind:
-    return _Kind(kind.version, {place: sorted(x) for place, x in kind.field_names().items()})
+def _renamed_kind(gone: set[str], new: set[str]) -> str:
+    return (
+        f"this release drops the kind {_listed(gone)}, which has saved entities, and adds "
+        f"{_listed(new)}: if that is a rename, keep the saved name, as in name={min(gone)!r}. "
+        f"Otherwise erase those entities, serve both kinds for one release, or give "
+        f"EntityWorker retired={sorted(gone)}"
+    )
 
 
-def _listed(names: Collection[str]) -> str:
+def _described(kind: ServedKind, places: Mapping[str, Place]) -> KindRecord:
+    fields = {at: sorted(place.names) for at, place in places.items()}
+    return KindRecord(kind.version, fields, kind.upgrades or kind.version == 1)
+
+
+def _digests(places: Mapping[str, Place]) -> dict[str, dict[str, str]]:
+    return {at: {x: digest_of(y) for x, y in one.defaults.items()} for at, one in places.items()}
+
+
+def _fields(kind: str, names: Collection[Name]) -> str:
+    """Return a text such as "`credit` of Account.cards". A path replaces the name of a class."""
+    at_paths = {name for place, name in names if place and place[0] != "("}
+    shown: dict[str, list[str]] = {}
+    for place, name in sorted(names):
+        if not place.startswith("("):
+            shown.setdefault(f"{kind}.{place}" if place else kind, []).append(name)
+        elif name not in at_paths:
+            shown.setdefault(f"{kind} {place}", []).append(name)
+    return ", ".join(f"{_listed(fields)} of {where}" for where, fields in shown.items())
+
+
+def _listed(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in sorted(names))

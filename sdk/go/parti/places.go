@@ -1,0 +1,53 @@
+package parti
+
+// This file describes the fields of a state for the manifest. The host compares them with those of
+// earlier releases, to notice a rename.
+
+import (
+	"encoding/json"
+	"reflect"
+	"strings"
+)
+
+// listedDefaultBytesMax limits the defaults in the manifest, whose own size is limited.
+const listedDefaultBytesMax = 256
+
+// places returns the JSON names and the defaults of the structs in a state, by paths such as
+// "orders.address". Only a type's first path leads further.
+func places(state reflect.Type, defaults json.RawMessage) (map[string][]string, map[string]fields) {
+	type place struct {
+		reflect.Type
+		path     string
+		defaults json.RawMessage
+	}
+	names, values, seen := map[string][]string{"": {}}, map[string]fields{}, map[reflect.Type]bool{}
+	for pending := []place{{state, "", defaults}}; len(pending) > 0; pending = pending[1:] {
+		t, path, given := layout(pending[0].Type), pending[0].path, objectOf(pending[0].defaults)
+		if !holdsStructs(pending[0].Type) {
+			continue
+		}
+		for t.Kind() != reflect.Struct {
+			t, given = layout(t.Elem()), nil
+		}
+		if len(given) == 0 {
+			given = zeroFields(t)
+		}
+		for _, f := range shapeOf(t).fields {
+			if names[path] = append(names[path], f.key); !seen[t] {
+				pending = append(pending, place{f.Type, strings.TrimPrefix(path+"."+f.key, "."), given[f.key]})
+			}
+			if value := given[f.key]; value != nil && len(value) <= listedDefaultBytesMax {
+				values[path] = with(values[path], f.key, value)
+			}
+		}
+		seen[t] = true
+	}
+	return names, values
+}
+
+// zeroFields returns the JSON of a struct's zero value. It returns nil if a MarshalJSON method
+// panics for that value, which the application may never save.
+func zeroFields(t reflect.Type) fields {
+	defer func() { _ = recover() }()
+	return objectOf(show(reflect.New(t).Interface()))
+}

@@ -1,0 +1,172 @@
+"""The record of the releases that have served a database, and what a new one would rename.
+
+In saved data, a rename looks like a removal and an addition, and the new name reads as a default.
+The record only tells which names a release drops and adds. Whether a dropped name has saved values
+is for `dropped_values.py` to find out. `docs/reference/stored-formats.md` describes the record.
+"""
+
+import copy
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import msgspec
+from xxhash import xxh3_64_hexdigest
+
+from parti.entities._model.field_names import Place
+
+type Name = tuple[str, str]  # a place, as in `ServedKind.places`, and the name of a field
+
+
+class KindRecord(msgspec.Struct, omit_defaults=True):
+    """One kind of a release."""
+
+    version: int
+    fields: dict[str, list[str]]  # by place
+    upgrades: bool = True  # False only above version 1
+
+
+class Release(msgspec.Struct):
+    """What one release of an application serves. Records of 0.15 have only the first two fields."""
+
+    kinds: dict[str, KindRecord]
+    retired: list[str] = []
+    serial: int | None = None  # orders the releases by their first starts
+    defaults: dict[str, dict[str, dict[str, str]]] = {}  # their digests, by kind, place and name
+
+
+@dataclass
+class Change:
+    """The names that a kind drops and adds, compared with releases for which it does both."""
+
+    dropped: set[Name] = field(default_factory=set)
+    added: set[Name] = field(default_factory=set)
+    defaults: dict[Name, str] = field(default_factory=dict)  # the digests for dropped names
+    names_ever: dict[str, set[str]] = field(default_factory=lambda: defaultdict(set))  # by place
+    has_served: bool = False  # an earlier release had the same version and names
+
+
+_encode: Final = msgspec.json.Encoder(order="sorted").encode
+_decode: Final = msgspec.json.Decoder(Release).decode
+
+
+class History:
+    """The recorded releases, in the order of their last starts.
+
+    A release is *rolled back* if one that first ran before it has started since. Its additions
+    are then no longer read, so a later release that lacks them drops nothing.
+    """
+
+    def __init__(self, rows: Sequence[bytes]) -> None:
+        self._recorded = [*map(_decode, rows)]
+        # 0.15 did not record first starts, so the last ones stand for them.
+        unnumbered = iter(range(len(rows)))
+        self._serials = [next(unnumbered) if x.serial is None else x.serial for x in self._recorded]
+        self._standing = [
+            one
+            for at, one in enumerate(self._recorded)
+            if self._serials[at] == min(self._serials[at:])
+        ]
+
+    def row_for(self, own: Release) -> bytes:
+        """Return the row to add for a release.
+
+        A default that differs from the recorded one gets the digest "". So a computed default adds
+        one more row, and not one for each start.
+        """
+        pairs = zip(self._serials, self._recorded, strict=True)
+        same = [(serial, x) for serial, x in pairs if _has_same_names(own, x)]
+        serial = min((x for x, _ in same), default=max(self._serials, default=-1) + 1)
+        defaults = copy.deepcopy(own.defaults)
+        for kind, places in defaults.items():
+            for place, digests in places.items():
+                for name, digest in digests.items():
+                    if _digests((x for _, x in same), kind, (place, name)) - {digest}:
+                        digests[name] = ""
+        return _encode(msgspec.structs.replace(own, serial=serial, defaults=defaults))
+
+    def highest_version(self, kind: str) -> int:
+        """Return the highest recorded version of a kind, or 0."""
+        return max((x.version for x in self._records(kind)), default=0)
+
+    def renamed_kinds(self, own: Release, saved: Collection[str]) -> tuple[set[str], set[str]]:
+        """Return the kinds with saved entities that a release drops, and those that it adds."""
+        known = {name for release in self._recorded for name in release.kinds}
+        retired = {name for release in (own, *self._recorded) for name in release.retired}
+        served = {name for release in self._standing for name in release.kinds if name in saved}
+        return served - own.kinds.keys() - retired, own.kinds.keys() - known - {*saved}
+
+    def change(self, kind: str, own: KindRecord, places: Mapping[str, Place]) -> Change:
+        """Return what may be renamed in a kind.
+
+        A version without a conversion reads the data of the one before it, so both are compared.
+        If another release has already started with such a change, its dropped names are settled.
+        """
+        records = [x for x in self._records(kind) if x.version <= own.version]
+        lowest = max((x.version for x in (own, *records) if x.upgrades), default=1)
+        change = Change(has_served=any(_is_same(own, x) for x in records))
+        for release in self._standing:
+            one = release.kinds.get(kind)
+            if one and lowest <= one.version <= own.version and (added := _only_in(own, one)):
+                dropped = {x for x in _only_in(one, own) if x[1] not in places[x[0]].aliases}
+                for later in self._started_after(release, kind):
+                    if not dropped:
+                        break
+                    if one.version <= later.version <= own.version and _only_in(later, one):
+                        dropped -= _only_in(one, later)
+                if dropped:
+                    change.dropped |= dropped
+                    change.added |= added
+        for place, names in (pair for x in (own, *records) for pair in x.fields.items()):
+            change.names_ever[place].update(names)
+        for name in change.dropped:
+            if len(digests := _digests(self._recorded, kind, name)) == 1:
+                change.defaults[name] = digests.pop()
+        return change
+
+    def _records(self, kind: str) -> Iterator[KindRecord]:
+        return (x.kinds[kind] for x in self._recorded if kind in x.kinds)
+
+    def _started_after(self, release: Release, kind: str) -> Iterator[KindRecord]:
+        """Yield the later records of a kind, the last one first."""
+        for one in reversed(self._recorded):
+            if one is release:
+                return
+            if kind in one.kinds:
+                yield one.kinds[kind]
+
+
+def digest_of(plain: Any) -> str:
+    """Return a hash of a decoded value, which ignores the order of keys and the type of numbers."""
+    return xxh3_64_hexdigest(_canonical(plain).encode())
+
+
+def _canonical(plain: Any) -> str:
+    if isinstance(plain, dict):
+        return f"{{{','.join(sorted(map(_canonical, plain.items())))}}}"
+    if isinstance(plain, list | tuple):
+        return f"[{','.join(map(_canonical, plain))}]"
+    return ascii(int(plain) if isinstance(plain, float) and plain.is_integer() else plain)
+
+
+def _digests(releases: Iterable[Release], kind: str, name: Name) -> set[str]:
+    """Return the digests that releases have recorded for the default of a field."""
+    places = (x.defaults.get(kind, {}).get(name[0], {}) for x in releases)
+    return {x[name[1]] for x in places if name[1] in x}
+
+
+def _only_in(one: KindRecord, other: KindRecord) -> set[Name]:
+    """Return the names that only the first has, at the places that both describe."""
+    both = (x for x in one.fields.keys() & other.fields.keys() if one.fields[x] != other.fields[x])
+    return {(x, name) for x in both for name in {*one.fields[x]}.difference(other.fields[x])}
+
+
+def _is_same(one: KindRecord, other: KindRecord) -> bool:
+    return one.version == other.version and not (_only_in(one, other) or _only_in(other, one))
+
+
+def _has_same_names(one: Release, other: Release) -> bool:
+    return one.kinds.keys() == other.kinds.keys() and all(
+        _is_same(kind, other.kinds[name]) for name, kind in one.kinds.items()
+    )
