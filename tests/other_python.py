@@ -2,9 +2,9 @@
 
     python -m tests.other_python [PATH...]
 
-These are the checks of the released API, the tests of callbacks, of entities' types, of deep JSON
-and of garbage collection, any further paths, and the smoke tests. The interpreter comes from
-conda-forge, and its environment stays in `build/`.
+These are the checks of the released API, the tests of archives, of callbacks, of entities' types,
+of deep JSON and of garbage collection, any further paths, and the smoke tests. The interpreter
+comes from conda-forge, and its environment stays in `build/`.
 """
 
 import argparse
@@ -28,7 +28,7 @@ _TYPES: Final = (
 TESTS: Final = (
     *("tests/surface", "tests/parti/test_callbacks.py", "tests/parti/entities/spellings"),
     "tests/parti_operator/kube/test_decoding.py",
-    "tests/released/test_spellings.py::test_every_value_that_0_8_has_written_is_read",
+    *("tests/released", "tests/process/upgrades/test_stored_directory.py"),
     *("tests/parti_common/test_garbage.py", "tests/parti/test_items.py"),
     *(f"tests/parti/entities/test_{name}.py" for name in _TYPES),
 )

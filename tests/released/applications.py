@@ -1,7 +1,5 @@
 """Runs the small applications whose data is archived, with the SDK of any release."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

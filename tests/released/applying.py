@@ -3,8 +3,6 @@
 `python -m tests.released.applying` reads a pickled `Log` and prints the digests of its states.
 """
 
-from __future__ import annotations
-
 import hashlib
 import pickle
 import sys

@@ -1,7 +1,5 @@
 """Archives of data that released versions stored."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 from pathlib import Path
@@ -35,13 +33,5 @@ def pack(folder: Path, archive: Path) -> None:
 
 
 def unpack(archive: Path, folder: Path) -> None:
-    """Extract an archive. `extractall` warns without a filter, and has none before Python
-    3.11.4.
-    """
     with tarfile.open(archive) as packed:
-        for member in packed:
-            content = packed.extractfile(member)
-            if content is not None:
-                place = folder / member.name
-                place.parent.mkdir(parents=True, exist_ok=True)
-                place.write_bytes(content.read())
+        packed.extractall(folder, filter="data")

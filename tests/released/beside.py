@@ -6,8 +6,6 @@ In each run, `python`, `parti` and the other programs on the PATH are those of o
 command must exit with 0 if its work was served.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -1,7 +1,7 @@
-"""Logs that a release since 0.4 stores, and today's code reads.
+"""Logs that a release stores, and today's code reads.
 
 `python -m tests.released.chat URL` stores them.
-The entries include a union of records, which those releases saved without a table of members.
+The entries include a union of records, which early releases saved without a table of members.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
 """The entity database of a test's `archive`, on each store."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.released.archives import unpack

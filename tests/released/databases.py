@@ -3,8 +3,6 @@
 A writer gets a URL. It may append `_NUMBER` to it, which names a further database.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

@@ -1,9 +1,7 @@
-"""Reads a feed up to a position and prints the handled records. Runs with the SDK of 0.2 or later.
+"""Reads a feed up to a position and prints the handled records.
 
 `python -m tests.released.feeding PARTITIONS LAST`
 """
-
-from __future__ import annotations
 
 import asyncio
 import json

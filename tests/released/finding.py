@@ -1,7 +1,5 @@
 """Finds a package's definitions by name, because modules move between releases."""
 
-from __future__ import annotations
-
 import importlib
 import re
 from pathlib import Path

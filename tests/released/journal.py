@@ -1,4 +1,4 @@
-"""Exact and JSON state that a release since 0.3 stores, and today's code reads.
+"""Exact and JSON state that a release stores, and today's code reads.
 
 `python journal.py URL` runs with the release's packages and its test helpers on the path.
 """
@@ -42,7 +42,8 @@ class Journal(parti.Entity):
 
 async def write(url: str) -> None:
     """Store exact state, and as the entity host JSON state, a receipt and a reminder."""
-    async with Sandbox(Journal, store=url, now=NOW) as box:
+    # Both kinds are served first, so that the host's `Log` is not taken for a renamed `Journal`.
+    async with Sandbox(Journal, Log, store=url, now=NOW) as box:
         await box.entity(Journal, "exact", call_id="first").write()
     application = Application()
     await application.start()

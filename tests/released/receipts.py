@@ -1,7 +1,5 @@
 """Receipts of calls and streams around a split: `python -m tests.released.receipts URL`."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sys

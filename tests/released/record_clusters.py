@@ -6,8 +6,6 @@ release's own storage, with a snapshot, the log after it, and beside it the dige
 they lead to.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sys
 import tarfile

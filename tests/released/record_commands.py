@@ -3,8 +3,6 @@
 `python -m tests.released.record_commands` writes `stored/commands-VERSION.tar.xz`.
 """
 
-from __future__ import annotations
-
 import json
 import pickle
 import subprocess
@@ -27,11 +25,10 @@ from tests.parti_kv import random_commands as of_the_store
 from tests.parti_shard.state_machine import random_commands as of_the_table
 from tests.released.applying import Log
 from tests.released.archives import STORED, pack
-from tests.released.programs import LAST_VERSION, Programs, released
+from tests.released.programs import LAST_VERSION, RELEASED_LEVEL, Programs, released
 
 ENTRIES: Final = 1_000
 PARTITIONS: Final = 8
-RELEASED_LEVEL: Final = 5  # the newest level of the last release
 DIGEST_CHARACTERS: Final = 8  # of each state; whole digests would double an archive
 
 

@@ -4,8 +4,6 @@
 directory, the output of the release's own commands and a backup file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

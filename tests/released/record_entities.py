@@ -1,11 +1,11 @@
 """Has the last release write entities to SQLite and PostgreSQL, and archives both databases.
 
 `python -m tests.released.record_entities [NAME...]` creates `stored/NAME-VERSION.tar.xz` for each
-name in `WRITERS`. With `--today`, today's code writes a format that no release has yet.
+name in `WRITERS`. With `--today`, today's code writes a format that no release has yet. With
+`--python 3.11`, the release runs on that Python, which becomes part of the archive's name.
 """
 
-from __future__ import annotations
-
+import argparse
 import os
 import subprocess
 import sys
@@ -76,6 +76,10 @@ def write_tables(programs: Programs, url: str, _folder: Path) -> None:
     run(programs, VEHICLES, url, 2, "a")
 
 
+def write_library(programs: Programs, url: str, folder: Path) -> None:
+    run(programs, "tests.released.library", url, folder / "shapes.json")
+
+
 def write_rows(programs: Programs, url: str, folder: Path, step: str = "fill") -> None:
     """Fill generated generic entities. Their sources are archived, so the generator may change."""
     for seed in range(REGISTRIES):
@@ -91,6 +95,7 @@ WRITERS: Final[dict[str, Writer]] = {
     "receipts": module("receipts"),
     "tells": module("tells"),
     "generics": module("generics"),
+    "library": write_library,
     "versions": write_versions,
     "billing": write_billing,
     "tables": write_tables,
@@ -99,8 +104,14 @@ WRITERS: Final[dict[str, Writer]] = {
 }
 
 if __name__ == "__main__":
-    writing = TODAY if "--today" in sys.argv else released()
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("names", nargs="*", choices=WRITERS)
+    (writers := parser.add_mutually_exclusive_group()).add_argument("--today", action="store_true")
+    writers.add_argument("--python", default="")
+    given = parser.parse_args()
+    writing = TODAY if given.today else released(python=given.python)
+    label = writing.version.removesuffix(".dev0") + (given.python and f"-python{given.python}")
     with running_postgres() as server:
-        for name in [x for x in sys.argv[1:] if x != "--today"] or WRITERS:
-            archive = STORED / f"{name}-{writing.version.removesuffix('.dev0')}.tar.xz"
+        for name in given.names or WRITERS:
+            archive = STORED / f"{name}-{label}.tar.xz"
             record(partial(WRITERS[name], writing), archive, server, REGISTRIES * (name == "rows"))

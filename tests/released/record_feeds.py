@@ -5,8 +5,6 @@ only with the broker's own data, so an archive has both. Each release has one st
 which it has handled the record "1", but not "2".
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -3,8 +3,6 @@
 In an archive such as `exact-0.14.0-then-0.2.0`, an older release wrote after a newer one.
 """
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 

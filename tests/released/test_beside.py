@@ -1,7 +1,5 @@
 """The command that runs a script with a release and with today's code."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Data that released clusters stored replays today to the same state as in its release."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

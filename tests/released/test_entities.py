@@ -1,19 +1,19 @@
 """Entity databases that released versions wrote open whole."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest
 
 import parti
-from parti.entities.testing import Sandbox
+from parti.entities._runtime.releases import RenamedError
+from parti.entities.testing import Sandbox, check_shapes
 from tests.parti.entities.kinds import Log
 from tests.parti_host.conftest import app  # noqa: F401 - a fixture
 from tests.parti_host.hosted import Hosted
-from tests.released.archives import each_archive
+from tests.released.archives import each_archive, unpack
 from tests.released.chat import ENTRIES, Chat
 from tests.released.journal import EXACT, Journal
+from tests.released.library import OPEN_PAGE, TYPED, UNTYPED, Shelf
 from tests.released.shop import KEYS, LINE, NOW, Ledger, Order
 from tests.released.tells import LETTERS, SENDERS, Box
 
@@ -47,6 +47,21 @@ async def test_blocked_tells_keep_their_order_and_call_ids_hold(url):
         assert await box.entity(Box, "all").read() == {x: [*range(LETTERS + 1)] for x in SENDERS}
 
 
+class RenamedBox(parti.Entity, name="Box"):
+    posted: int = 0
+
+    async def count(self) -> int:
+        return self.posted
+
+
+@pytest.mark.slow_cases
+@each_archive("tells")
+async def test_the_record_of_a_release_reveals_a_rename(url):
+    with pytest.raises(RenamedError, match="`sent`"):
+        async with Sandbox(RenamedBox, store=url, now=NOW) as box:
+            await box.entity(RenamedBox, "a").count()
+
+
 @pytest.mark.slow_cases
 @each_archive("journal")
 async def test_exact_and_json_state_of_a_release_are_kept(url, app):  # noqa: F811
@@ -71,3 +86,22 @@ async def test_logs_of_a_release_are_kept_and_can_grow(url):
         await box.restart()
         for key in KEYS:
             assert await box.entity(Chat, key).read() == (1, [*ENTRIES[1:], LINE])
+
+
+@pytest.mark.slow_cases
+@each_archive("library")
+async def test_values_of_the_standard_library_outlast_the_python_that_saved_them(url):
+    row = repr((TYPED, UNTYPED))
+    async with Sandbox(Shelf, store=url, now=NOW + timedelta(seconds=10)) as box:
+        assert repr(await box.entity(Shelf, "a", call_id="first").put(TYPED, UNTYPED)) == row
+        assert await box.entity(Shelf, "a").described() == [repr(OPEN_PAGE), row, row]
+        await box.advance(3_600)
+        await box.restart()
+        assert await box.entity(Shelf, "a").described() == [repr(OPEN_PAGE), *[row] * 4]
+
+
+@pytest.mark.slow_cases
+@each_archive("library")
+def test_shapes_outlast_the_python_that_recorded_them(archive, tmp_path):
+    unpack(archive, tmp_path)
+    check_shapes(tmp_path / "shapes.json", Shelf)

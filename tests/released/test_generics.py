@@ -1,7 +1,5 @@
 """Generic entities keep their rows, although release 0.8 read their annotations differently."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

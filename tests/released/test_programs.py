@@ -1,7 +1,5 @@
 """Released programs run their own modules, or the test that wants them says why not."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Two versions that disagree here would disagree in a cluster that rolls from one 
 about the log in an old data directory.
 """
 
-from __future__ import annotations
-
 import json
 from itertools import pairwise
 from random import Random
@@ -14,8 +12,8 @@ import pytest
 
 from tests.released.applying import Log, digests
 from tests.released.archives import each_archive, unpack
-from tests.released.programs import released
-from tests.released.record_commands import ENTRIES, RELEASED_LEVEL, digests_by, random_log
+from tests.released.programs import RELEASED_LEVEL, released
+from tests.released.record_commands import ENTRIES, digests_by, random_log
 from tests.support.seeds import chosen_seeds
 
 

@@ -1,7 +1,5 @@
 """Callers and workers of the last release with typed versions work beside today's."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio.subprocess import PIPE
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager

@@ -50,18 +50,16 @@ class Account(parti.Entity):
         return " ".join(map(shown, [*self.events, *self.orders]))
 
 
-KINDS = [Account]
-if hasattr(parti, "Log"):
+class Journal(parti.Entity):
+    events: parti.Log[Deposit | Withdrawal]
 
-    class Journal(parti.Entity):
-        events: parti.Log[Deposit | Withdrawal]
+    async def step(self, name: str) -> str:
+        if name == "book":
+            self.events.extend([Deposit(self.events.end), Withdrawal(self.events.end, "rent")])
+        return " ".join(map(shown, await self.events.read(0)))
 
-        async def step(self, name: str) -> str:
-            if name == "book":
-                self.events.extend([Deposit(self.events.end), Withdrawal(self.events.end, "rent")])
-            return " ".join(map(shown, await self.events.read(0)))
 
-    KINDS.append(Journal)
+KINDS = (Account, Journal)
 
 
 def shown(value: object) -> str:

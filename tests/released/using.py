@@ -1,11 +1,8 @@
 """Uses a cluster through the SDK, the CLI and the operator's client of the running interpreter.
 
-`python -m tests.released.using APP ADMIN` exits with 0 if everything works. It needs nothing newer
-than version 0.1. Without arguments, it prints the settings that this operator gives to the sidecars
-of some PartiClusters.
+`python -m tests.released.using APP ADMIN` exits with 0 if everything works. Without arguments, it
+prints the settings that this operator gives to the sidecars of some PartiClusters.
 """
-
-from __future__ import annotations
 
 import asyncio
 import json
@@ -103,10 +100,9 @@ def as_cli_user(app: str, admin: str) -> None:
 async def as_operator(admin: str) -> None:
     """Check that the operator reads back what it set, so that it does not repeat the change."""
     sidecars = GrpcSidecars(lambda *_failure: None)
-    observe = getattr(sidecars, "observe", None) or sidecars.look  # its name up to 0.2
 
     async def view() -> ClusterView:
-        seen = await observe({"m1": admin})
+        seen = await sidecars.observe({"m1": admin})
         assert seen.view is not None, "m1 leads"
         return seen.view
 
