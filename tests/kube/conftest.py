@@ -37,7 +37,7 @@ _ORDER = (
     "test_upgrade.py",
     "test_upgrade_servers.py",
     "test_upgrade_tls.py",
-    "test_upgrade_refusals.py",
+    "test_upgrade_python.py",
     "test_watch_nodes.py",
     "test_manual.py",
     "test_to_production.py",

@@ -1,24 +1,28 @@
-"""The tutorial's cart of the last release rolls to today's code under load, and no call fails."""
+"""The tutorial's cart of the last release rolls to today's code under load, and no call fails.
 
-from __future__ import annotations
+Its workers and one caller stay on the release's oldest Python while the sidecars are upgraded.
+"""
 
 import asyncio
 import itertools
-from contextlib import AsyncExitStack
+from asyncio.subprocess import PIPE
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 
 import parti
 from examples.cart.cart import Cart
 from parti_cli.dev.cluster import DevCluster
+from tests.kube.app import cart_caller
 from tests.process.ports import claimed_base_port
-from tests.process.upgrades.roll_steps import WAIT_S, replace
-from tests.released.programs import LAST_RELEASE, TODAY, released, released_tree
+from tests.process.upgrades.roll_steps import WAIT_S, replace, until
+from tests.released.programs import LAST_RELEASE, OLDEST_PYTHON, TODAY, released, released_tree
 from tests.support.postgres import running_postgres
 
-pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(600)]
 
-CARTS = 24
+CARTS = 16
+MEMBERS = ("m3", "m2", "m1")
 
 
 class Shoppers:
@@ -42,6 +46,30 @@ class Shoppers:
             await asyncio.sleep(0.05)
 
 
+@asynccontextmanager
+async def calling(programs, address):
+    """Run a caller with a version's SDK. Yield a function that checks its calls up to now."""
+    command = programs.with_sdk("tests.kube.app.cart_caller", address)
+    process, outcomes = await asyncio.create_subprocess_exec(*command, stdout=PIPE), []
+
+    async def collect():
+        async for line in process.stdout:
+            outcomes.append(line.decode().strip())  # noqa: PERF401 - `check` reads it meanwhile
+
+    async def check():
+        wanted = len(outcomes) + 2 * cart_caller.CARTS
+        await until(lambda: len(outcomes) > wanted or collecting.done())
+        assert (set(outcomes), collecting.done()) == ({"ok"}, False)
+
+    collecting = asyncio.create_task(collect())
+    try:
+        yield check
+    finally:
+        if process.returncode is None:
+            process.kill()
+        await asyncio.gather(process.wait(), collecting)
+
+
 @pytest.fixture(params=["sqlite", "postgres"])
 def url(request, tmp_path):
     if request.param == "sqlite":
@@ -61,21 +89,28 @@ def cart_command(url, tmp_path):
 
 
 async def test_the_released_cart_rolls_to_today_without_a_failed_call(cart_command, tmp_path):
-    old = released(LAST_RELEASE)
+    old, oldest = released(), released(python=OLDEST_PYTHON)
+    steps = (  # the member, its sidecar and its application
+        *((name, sidecar, oldest) for sidecar in (TODAY, old, TODAY) for name in MEMBERS),
+        ("m3", TODAY, TODAY),
+        ("m2", TODAY, oldest),  # a released worker starts on the database of today's code
+        ("m2", TODAY, TODAY),
+        ("m1", TODAY, TODAY),
+    )
     async with AsyncExitStack() as stack:
         port = stack.enter_context(claimed_base_port())
         cluster = stack.enter_context(DevCluster(tmp_path / "dev", sidecar_command=old.sidecar))
-        cluster.up(3, partitions=8, worker=cart_command(old), base_port=port, timeout_s=WAIT_S)
+        cluster.up(3, partitions=8, worker=cart_command(oldest), base_port=port, timeout_s=WAIT_S)
         clients = [parti.Client(member.addresses.app) for member in cluster.members()]
         shoppers = Shoppers([await stack.enter_async_context(client) for client in clients])
+        check = await stack.enter_async_context(calling(oldest, cluster.addresses("m2").app))
         async with asyncio.TaskGroup() as load:
             for cart in range(CARTS):
                 load.create_task(shoppers.shop(cart))
-            await shoppers.wait_for_progress()
-            # The second step starts a released worker on the database of today's code.
-            for name, programs in (("m3", TODAY), ("m2", old), ("m2", TODAY), ("m1", TODAY)):
-                await asyncio.to_thread(replace, cluster, name, programs, cart_command(programs))
-                await shoppers.wait_for_progress()
+            await asyncio.gather(shoppers.wait_for_progress(), check())
+            for name, sidecar, application in steps:
+                await asyncio.to_thread(replace, cluster, name, sidecar, cart_command(application))
+                await asyncio.gather(shoppers.wait_for_progress(), check())
             shoppers.stopping = True
         totals = [await clients[0].entity(Cart, str(cart)).total() for cart in range(CARTS)]
         assert totals == shoppers.totals
