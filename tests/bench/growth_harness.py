@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from parti_raft.replica.values import PersistJob, RestoredState
 from parti_raft.types import ConfState, HardState, LogIndex, Snapshot, Term
 from parti_shard.ids import MemberId, WorkerId
-from parti_shard.leases.own_session import Profile  # where earlier releases have it too
+from parti_shard.leases.own_session import Profile
 from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.limits import LeaseTimes
 from parti_shard.member.effects import Effects, PeerFrame

@@ -129,8 +129,7 @@ def measure(programs: Programs, folder: Path, handover_ms: int = HANDOVER_MS) ->
     """Run the scenario with this version's sidecars and workers."""
     log = folder / "begun"
     settings = [f"handover_ms={handover_ms}", "lease_ttl_ms=5000", "election_ms=1500"]
-    if programs is TODAY:
-        settings.append(f"move_patience_ms={PATIENCE_MS}")
+    settings.append(f"move_patience_ms={PATIENCE_MS}")
     with (
         claimed_base_port() as port,
         DevCluster(folder / "cluster", sidecar_command=programs.sidecar) as cluster,

@@ -182,7 +182,7 @@ def test_neither_starves_the_other(first, first_ms, second, second_ms):
     meanwhile_s = [at_s, *(each for each in ended_s if at_s < each < end_s)]
     meanwhile_s += [end_s] if ended_s[-1] >= end_s else []
     assert all(later - earlier < 1 for earlier, later in itertools.pairwise(meanwhile_s))
-    # Each of these streams gets a slice after each call. In release 0.12, an answer waits 2.4 s.
+    # Each of these streams gets a slice after each call.
     is_slowest = (first, first_ms, second, second_ms) == ("shared_streams", 100, "calls", 100)
     for group, answers_s in worker.answered.items():
         waited_s = max(map(operator.sub, answers_s, worker.ran[group]))
@@ -250,7 +250,7 @@ def test_streams_that_never_pause_do_not_prolong_the_pauses_of_others(kind, meth
 
 
 def test_a_task_with_long_steps_does_not_starve_many_streams():
-    """Release 0.12 needs 22 s. Streams that queue for their pauses exceed the turn timeout."""
+    """Streams that queued for their pauses would exceed the turn timeout."""
 
     async def scenario(worker):
         async def read(key):

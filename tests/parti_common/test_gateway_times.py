@@ -1,4 +1,4 @@
-"""The gateway's effective times, for times that are set and unset. The values are those of 0.8."""
+"""The gateway's effective times, for times that are set and unset."""
 
 import pytest
 

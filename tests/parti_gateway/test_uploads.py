@@ -76,7 +76,7 @@ def test_the_rest_of_a_body_stays_in_its_epoch_after_the_client_has_left(run, an
                 client.send(bytes(limits.WINDOW_BYTES - 1_000))
             client.writer.close()
             await rig.until(lambda: delivery._is_uploaded and not rig.origin.gateway.clients.open)
-            delivery.on_link_lost()  # an origin of 0.3 also resets the stream now
+            delivery.on_link_lost()
             rig.revoke()
             assert delivery.unsent_bytes()
             assert not rig.owner.noticed(control.Closed)

@@ -1,4 +1,4 @@
-"""The application of `cpu.py`, for release 0.8 and later: `python -m ... URL`."""
+"""The application of `cpu.py`: `python -m ... URL`."""
 
 from __future__ import annotations
 

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from parti_common.kube.clusters import RESERVED_PORT
 from parti_operator import names
 from tests.kube.clusters import Cluster
 from tests.kube.parti_images import Images
@@ -15,7 +14,7 @@ from tests.kube.proxy import Reader
 from tests.kube.scenarios.encryption import STEPS_DEADLINE_S, encrypted, kill_operator, mode
 from tests.kube.scenarios.fleet import CHART, HELM_DEADLINE_S, Fleet, images_of
 from tests.kube.scenarios.harness import Document, Harness, is_ending
-from tests.kube.scenarios.objects import SIDECAR
+from tests.kube.scenarios.objects import NAME, SIDECAR
 from tests.kube.scenarios.server_fleet import released_fleet
 from tests.kube.scenarios.table import Table
 from tests.kube.testbed.api import condition
@@ -49,21 +48,23 @@ def uids(harness: Harness) -> set[str]:
     return {pod["metadata"]["uid"] for pod in harness.pods()}
 
 
+def template_of(harness: Harness) -> Document:
+    return harness.kubectl.json("statefulset", NAME)["spec"]["template"]
+
+
 def has_reached(fleet: Fleet, sidecar: str) -> bool:
-    """Return whether both clusters have the pods that the operator of this sidecar image makes."""
-    sidecars = (pod["spec"]["initContainers"][0] for pod in fleet.pinned.pods())
-    # Only the released operator declares the reserved port.
-    are_former = {
-        RESERVED_PORT in (port["containerPort"] for port in each["ports"]) for each in sidecars
-    }
-    return are_former == {sidecar == fleet.former} and images_of(fleet.free) == {sidecar}
+    """Return whether the operator of this sidecar image has finished with both clusters.
+
+    That operator has judged the pinned cluster long before it has rolled the other one.
+    """
+    states = {condition(each.resource(), "UpToDate") for each in (fleet.pinned, fleet.free)}
+    return images_of(fleet.free) == {sidecar} and states == {"True"}
 
 
 def wait_for_both(fleet: Fleet, sidecar: str) -> None:
     fleet.free.wait("both rollouts", lambda: has_reached(fleet, sidecar), ROLLED_DEADLINE_S)
     for harness in (fleet.pinned, fleet.free):
         harness.wait_whole()
-        harness.wait("its slot", lambda h=harness: condition(h.resource(), "UpToDate") == "True")
 
 
 def bring_to(fleet: Fleet, sidecar: str) -> None:
@@ -77,11 +78,11 @@ def bring_to(fleet: Fleet, sidecar: str) -> None:
     wait_for_both(fleet, sidecar)
 
 
-def test_an_upgrade_rolls_each_cluster_once_and_keeps_a_pinned_image(
+def test_an_upgrade_rolls_each_cluster_at_most_once_and_keeps_a_pinned_image(
     fleet: Fleet, images: Images
 ) -> None:
     bring_to(fleet, fleet.former)
-    seen = uids(fleet.pinned)
+    seen, before = uids(fleet.pinned), template_of(fleet.pinned)
 
     def is_over() -> bool:
         seen.update(uids(fleet.pinned))
@@ -94,7 +95,8 @@ def test_an_upgrade_rolls_each_cluster_once_and_keeps_a_pinned_image(
         fleet.helm("upgrade", "parti", CHART, "--reuse-values")
         fleet.free.wait("both rollouts", is_over, ROLLED_DEADLINE_S)
         wait_for_both(fleet, images.sidecar)
-    assert (len(seen | uids(fleet.pinned)), images_of(fleet.pinned)) == (6, {fleet.former})
+    pods = 3 if template_of(fleet.pinned) == before else 6
+    assert (len(seen | uids(fleet.pinned)), images_of(fleet.pinned)) == (pods, {fleet.former})
 
 
 def test_a_sidecar_that_restarts_at_any_moment_of_a_roll_reads_its_own_settings(

@@ -2,6 +2,7 @@
 
 import pytest
 
+from parti_operator import names
 from tests.kube.scenarios.clients import DEADLINE_S, PATIENT
 from tests.kube.scenarios.encryption import encrypted
 from tests.kube.scenarios.fleet import CHART, images_of
@@ -46,14 +47,16 @@ def test_the_upgrade_fails_no_message_and_changes_no_name(fleet, images):
 
 
 def test_common_labels_replace_no_pod_of_an_upgraded_cluster(fleet):
-    """The ConfigMap with the last release's settings is no longer written, so it gets none."""
+    """The first ConfigMap is no longer written once the settings have changed, so it gets none."""
     _, harness = fleet
     before, selector = harness.processes(), f"--selector=parti.dev/cluster={NAME},!team"
+    volumes = {each["name"]: each for each in harness.pods()[0]["spec"]["volumes"]}
+    unread = {names.config_map(NAME)} - {volumes[names.CONFIG_VOLUME]["configMap"]["name"]}
 
     def unlabelled():
         return harness.kubectl("get", KINDS.replace("pod,", ""), selector, "--output=name").split()
 
     with harness.scenario("common labels after the upgrade", graceful=True):
         harness.change(commonMetadata={"labels": {"team": "shop"}})
-        harness.wait("the labels", lambda: unlabelled() == [f"configmap/{NAME}-sidecar"])
+        harness.wait("the labels", lambda: unlabelled() == [f"configmap/{x}" for x in unread])
     assert harness.processes() == before

@@ -22,7 +22,6 @@ from tools.render_manifests import NAMESPACE
 pytestmark = [pytest.mark.slow_on_kube, pytest.mark.external, pytest.mark.timeout(1_200)]
 APP = "tests.kube.app.releases"
 OPERATOR = f"--as=system:serviceaccount:{NAMESPACE}:parti-operator"
-# The last release holds a release only on request.
 HOLD = {"minReadySeconds": 15, "rollingUpdate": {"holdOnErrors": True}}
 OUTAGE_S, DRAIN_S, SPREAD_S_MAX = 40, 90, 120
 

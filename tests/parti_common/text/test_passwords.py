@@ -36,8 +36,8 @@ def test_an_address_without_credentials_stays():
     assert reported_text("no answer from redis://db:6379") == "no answer from redis://db:6379"
 
 
-# What release 0.11 masked in any URL. It needs quadratic time.
-CREDENTIALS_IN_0_11 = re.compile(r"(?<=://)\S+(?=@)")
+# A simple model of the credentials in a URL. It needs quadratic time.
+SIMPLE_CREDENTIALS = re.compile(r"(?<=://)\S+(?=@)")
 PATH_SCHEMES = ["http", "https", "file", "s3", "s3a", "s3n", "gs", "gcs", "az"]
 OTHER_SCHEMES = [
     "nats",
@@ -51,7 +51,7 @@ OTHER_SCHEMES = [
 ]
 # These only begin or end like a scheme of the first list.
 OTHER_SCHEMES += ["logs", "profile", "aws3", "httpx", "clickhouse+https", "x-http", "x.gs", "x_az"]
-# Release 0.12 masked only these, whose first sign is not a `/`.
+# The first sign in these is not a `/`.
 BEFORE_A_SLASH = ["{}@b", "a:{}@b/c", ":{}/x@b", "a@b:{}/x@c/d", "a:1/{}@b"]
 AFTER_A_SLASH = ["c2Vj/{}+Q==@b:4222", "/{}@b", "OFFICE/app:{}@db/orders", "a/{}@x/y@b"]
 
@@ -65,7 +65,7 @@ def test_only_the_paths_of_pages_files_and_objects_keep_an_at_sign(scheme):
                 if scheme in PATH_SCHEMES and rest in AFTER_A_SLASH:
                     assert reported_text(text) == text
                 else:
-                    assert reported_text(text) == CREDENTIALS_IN_0_11.sub("***", text)
+                    assert reported_text(text) == SIMPLE_CREDENTIALS.sub("***", text)
                     assert SECRET not in reported_text(text)
 
 

@@ -20,7 +20,7 @@ from tests.parti_shard.router_fakes import (
 
 RETRY_MS = RouterLimits().refusal_retry_ms
 IN_ORDER = Failure(Reason.LEASE_EXPIRED, in_order=True)
-UNORDERED = Failure(Reason.LEASE_EXPIRED)  # as release 0.10 refuses
+UNORDERED = Failure(Reason.LEASE_EXPIRED)
 
 # -- the origin
 

@@ -78,11 +78,11 @@ async def test_each_tell_runs_once_and_in_order_under_faults(postgres, seed, hos
 
 @pytest.mark.external
 @behind_the_host_too
-async def test_a_roll_from_the_last_release_loses_and_repeats_no_tell(
+async def test_a_roll_from_the_last_release_runs_each_tell_once_and_in_order(
     postgres, hosted, monkeypatch
 ):
-    """Tells change their order meanwhile, and the release deletes those with an `EntityError`."""
-    url, old, traffic = postgres.fresh_url(), released(), Traffic(0, {"error": 0.02, "slow": 0.02})
+    chances = {"error": 0.02, "declined": 0.005, "pause": 0.03, "slow": 0.02}
+    url, old, traffic = postgres.fresh_url(), released(), Traffic(0, chances)
 
     def step(name, programs):
         monkeypatch.setattr(entity_host, "OWN_PROGRAM", (programs.python, "-I", "-m"))
@@ -91,4 +91,4 @@ async def test_a_roll_from_the_last_release_loses_and_repeats_no_tell(
     with cluster_on(url, COURIERS, programs=old, hosted=hosted) as cluster:
         steps = [lambda name=name: step(name, TODAY) for name in ("m3", "m2", "m1")]
         received = await send_during(cluster, traffic, steps)
-    assert not differences({x: sorted(y) for x, y in received.items()}, traffic.expected())
+    assert not differences(received, traffic.expected())

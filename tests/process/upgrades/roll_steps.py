@@ -1,7 +1,5 @@
 """Replace the members of a running cluster, and wait for conditions."""
 
-from __future__ import annotations
-
 import asyncio
 
 from tests.support.clusters import wait_settled

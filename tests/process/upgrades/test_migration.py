@@ -1,7 +1,5 @@
 """The last release's data passes through two typed conversions on PostgreSQL, under load."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

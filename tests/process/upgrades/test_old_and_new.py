@@ -1,7 +1,5 @@
 """The SDK, the CLI and the operator of a release work with today's sidecars, and the reverse."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess
@@ -15,11 +13,10 @@ from parti_cli.dev.launching import import_path_environment
 from tests.process.harness import running_cluster
 from tests.process.history import Outcome
 from tests.process.load import Load, settled
-from tests.released.programs import LAST_RELEASE, TODAY, Programs, released
+from tests.released.programs import LAST_RELEASE, RELEASED_LEVEL, TODAY, Programs, released
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 
-RELEASED_LEVEL = 5
 old_sidecars_or_new = pytest.mark.parametrize("sidecars", ["released", "today"])
 
 

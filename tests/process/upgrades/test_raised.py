@@ -1,7 +1,5 @@
 """A running cluster cannot skip a release, and a stopped one can."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest
@@ -10,13 +8,13 @@ import parti
 from tests.process.harness import running_cluster
 from tests.process.history import Outcome
 from tests.process.load import Load, settled
-from tests.released.programs import LAST_RELEASE, REFUSED_RELEASE, TODAY, released
+from tests.released.programs import LAST_RELEASE, LAST_VERSION, REFUSED_RELEASE, TODAY, released
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(240)]
 
 MEMBERS = ("m3", "m2", "m1")
-REMEDY = "upgrade all members to 0.14 first"
+REMEDY = f"upgrade all members to {LAST_VERSION.removesuffix('.0')} first"
 
 
 async def test_both_sides_log_the_refusal_the_cluster_serves_and_the_remedy_works(tmp_path):

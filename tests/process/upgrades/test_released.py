@@ -1,7 +1,5 @@
 """A released cluster rolls forward and back, and raises its level, without a failed message."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

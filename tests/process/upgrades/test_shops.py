@@ -4,8 +4,6 @@ Those in TypeScript and Go run behind the entity host. A cluster of gateways rol
 it is a second cluster, because a member has either a host or a gateway's server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """The current sidecar resumes from the data directory of a killed released one."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

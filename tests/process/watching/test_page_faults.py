@@ -10,11 +10,9 @@ from functools import partial
 import pytest
 from playwright.async_api import expect
 
-from parti_cli.dev.cluster import DevCluster
 from tests.feeds.servers import running
 from tests.process.watching import incident_worker
-from tests.process.watching.viewer import GATEWAY, PARTITIONS, PATIENT, Viewer, post
-from tests.released.programs import released
+from tests.process.watching.viewer import GATEWAY, PARTITIONS, Viewer, post
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
@@ -134,24 +132,3 @@ async def test_a_healthy_cluster_shows_no_problem_during_a_drain(viewer: Viewer)
         assert await viewer.next_event("problems", "state") == ["", "ready"]
     await expect(viewer.page.locator("#summary")).to_contain_text("m1: draining")
     assert (await viewer.document("top"))["problems"] == []
-
-
-async def test_a_member_of_the_last_release_is_neither_healthy_nor_broken(viewer: Viewer) -> None:
-    """That member leads, so it also handles the moves and explains the partitions."""
-    page, today = viewer.page, viewer.cluster
-    old = DevCluster(today.files.directory, sidecar_command=released().sidecar)
-    worker = viewer.worker("messages")
-    await asyncio.to_thread(old.up, 1, partitions=2, worker=worker, sidecar_arguments=PATIENT)
-    await asyncio.to_thread(today.add)
-    await viewer.open("m2")
-    await expect(page.locator("#members .badge")).to_have_text(["has a worker", "ready"])
-    await expect(page.locator("#state")).to_have_text("partly unknown")
-    await expect(page.locator("#problems")).to_be_hidden()
-    unknown = "m1: handler errors unknown"
-    await expect(page.locator("#unreported")).to_contain_text(unknown)
-    assert all(unknown in x for x in await asyncio.gather(*map(viewer.parti, ("top", "members"))))
-    assert "`parti explain 1`" in await viewer.parti("move", "1", "m2")
-    await page.locator("#partition").fill("1")
-    await viewer.press("Move")
-    await expect(page.locator("#outcome.warn")).to_contain_text("is pinned to m1; `parti explain")
-    assert "It is pinned to m1" in (await viewer.look_up("1"))["Partition 1"]["Why"]

@@ -49,9 +49,7 @@ async def get(address, call):
 
 @asynccontextmanager
 async def gateway(threads, members, programs):
-    flags = [*gateway_flags(ROUTES)]
-    if programs == TODAY:
-        flags.append(f"--gateway-requests-max={threads}")
+    flags = [*gateway_flags(ROUTES), f"--gateway-requests-max={threads}"]
     server = TODAY.with_sdk(SERVER, str(threads))
     async with cluster_of(members, programs, worker=server, sidecar_arguments=flags) as cluster:
         yield Service(cluster, partial(get, cluster.addresses("m1").gateway))

@@ -1,4 +1,4 @@
-"""The application of `generator.py`. It also runs with the SDK of 0.14.
+"""The application of `generator.py`. It also runs with the SDK of the last release.
 
 python -m tests.parti.entities.tells.couriers URL
 """
