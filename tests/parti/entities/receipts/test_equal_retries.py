@@ -140,6 +140,16 @@ async def test_only_another_unnamed_reminder_is_refused(case):
             await entity.plan(case, 3)
 
 
+async def test_a_json_caller_may_send_a_set_in_any_order():
+    async def buy(order):
+        call = msgspec.json.encode({"call": "Shop.buy", "args": [order], "id": "1"})
+        answer = msgspec.json.decode((await box.client.send(key="a", payload=call)).payload)
+        return answer.get("ok") or answer["code"]
+
+    async with Sandbox(shop(Order)) as box:
+        assert [await buy({"roles": x}) for x in (UP, DOWN, [0])] == [1, 1, "CONFLICT"]
+
+
 def test_the_two_orders_of_a_set_differ():
     assert [*set(UP)] != [*set(DOWN)]
 

@@ -45,6 +45,11 @@ def differ(first: bytes, own: bytes) -> bool:
     return bool(first and own) and _split(first)[0] == _split(own)[0] and not are_equal(first, own)
 
 
+def either_of(of_json: bytes, of_values: bytes) -> bytes:
+    """Return a digest that matches if the JSON does, or what it has set in the decoded values."""
+    return DOUBLE + of_json + _split(of_values)[1][0] if of_json and of_values else of_json
+
+
 def _split(digest: bytes) -> tuple[bytes, tuple[bytes, ...]]:
     rest, last = digest[:-_HASH_BYTES], digest[-_HASH_BYTES:]
     if digest.startswith(DOUBLE):
