@@ -55,6 +55,13 @@ export class RetryAfter extends Error {
   }
 }
 
+/** @internal Returns the first error of a group of only expected ones, and any other unchanged. */
+export function ungrouped(error: unknown): unknown {
+  const members = error instanceof AggregateError ? error.errors.map(ungrouped) : [];
+  const isExpected = (one: unknown) => one instanceof EntityError || one instanceof RetryAfter;
+  return members.length && members.every(isExpected) ? members[0] : error;
+}
+
 /** A lock's session has expired or may have, so another holder may begin. */
 export class LockLost extends Error {
   override name = "LockLost";
