@@ -11,6 +11,7 @@ from tests.support.sdks import go_tests, typescript_sdk
 
 SHARED_FILES = {
     "PARTI_TEST_CRON_FORMS": str(Path(__file__).with_name("cron_forms.json")),
+    "PARTI_TEST_REMINDERS": str(Path(__file__).with_name("repeating_reminders.json")),
     "PARTI_TEST_OVERLOAD_CASES": str(Path(__file__).parents[1] / "overload" / "cases.json"),
 }
 

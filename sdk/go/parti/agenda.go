@@ -3,11 +3,15 @@ package parti
 // This file keeps the reminders and tells that a sandbox has saved.
 
 import (
+	"bytes"
 	"cmp"
 	"container/heap"
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -26,6 +30,8 @@ type due struct {
 	running  bool
 	every    time.Duration
 	cron     *cron
+	schedule string // the method of a reminder, with its period or cron schedule
+	revises  *due   // until it is saved: the reminder that keeps its time and gets these arguments
 	name     dueName
 	nonce    string // random; together with at, it identifies a turn across its attempts
 	headers  map[string]string
@@ -124,6 +130,10 @@ func (a *agenda) apply(of entityID, done answer, trace map[string]string, now ti
 	for _, r := range done.Reminders {
 		row := &due{tell: tell{of.kind, r.Method, of.key, r.Args}, name: dueName{of, cmp.Or(r.Name, r.Method), 0},
 			at: time.UnixMilli(r.AtMs), every: time.Duration(r.EveryMs) * time.Millisecond}
+		row.schedule = fmt.Sprintf("%q %d %q %q", r.Method, r.EveryMs, strings.Fields(r.Cron), r.Timezone)
+		if r.AtMs == 0 {
+			row.at = now.Add(row.every)
+		}
 		if r.Cron != "" {
 			if row.cron, err = parseCron(r.Cron, r.Timezone, now); err != nil {
 				return err
@@ -134,9 +144,12 @@ func (a *agenda) apply(of entityID, done answer, trace map[string]string, now ti
 		if old == nil && !done.Erased {
 			old = a.rows[row.name]
 		}
-		if r.Name == "" && old != nil && old.Method != "" && !old.running && (old.Method != r.Method || string(old.Args) != string(r.Args)) {
+		if r.Name == "" && old != nil && old.Method != "" && !old.running && (old.Method != r.Method || !sameJSON(old.Args, r.Args)) {
 			const remedy = "give each its own name, or cancel the first to replace it"
 			return fmt.Errorf("the reminder %s.%s is already set with other arguments: %s", of.kind, r.Method, remedy)
+		}
+		if r.AtMs == 0 && r.Method != "" && old != nil && old.schedule == row.schedule {
+			row.revises = cmp.Or(old.revises, old)
 		}
 		rows, set[row.name] = append(rows, row), row
 	}
@@ -150,6 +163,10 @@ func (a *agenda) apply(of entityID, done answer, trace map[string]string, now ti
 	}
 	for _, row := range rows {
 		a.added++
+		if row.revises != nil {
+			row.revises.Args = row.Args
+			continue
+		}
 		if old := a.rows[row.name]; old != nil {
 			a.remove(old)
 		}
@@ -222,4 +239,17 @@ func (row *due) tick(now time.Time) (missed int, next time.Time) {
 		next = row.at.Add(time.Duration(missed+1) * row.every)
 	}
 	return missed, next
+}
+
+// sameJSON reports whether two texts are equal, whatever the order of their keys, as in a cluster.
+func sameJSON(one, other json.RawMessage) bool {
+	decoded := func(data json.RawMessage) (value any) {
+		decoder := json.NewDecoder(bytes.NewReader(data))
+		decoder.UseNumber()
+		if decoder.Decode(&value) != nil {
+			return string(data)
+		}
+		return value
+	}
+	return reflect.DeepEqual(decoded(one), decoded(other))
 }

@@ -29,6 +29,10 @@ export interface Due extends TellLine {
   sequence?: string;
   before?: Due;
   after?: Due;
+  /** The method and the period or cron schedule of a reminder. */
+  schedule?: string;
+  /** In `Changes`: the saved reminder that keeps its time, and gets the arguments of this one. */
+  revises?: Due;
   /** Returns how many runs were missed until `nowMs`, and the time of the next one. */
   tick?: (atMs: number, nowMs: number) => [missed: number, nextMs: number];
 }
@@ -71,12 +75,19 @@ export class Agenda {
           `the reminder ${kind}.${method} is already set with other arguments: ${remedy}`,
         );
       }
+      const cron = reminder.cron?.trim().split(/\s+/);
+      const schedule = JSON.stringify([method, reminder.every_ms, cron, reminder.timezone]);
+      if (old?.schedule === schedule && reminder.at_ms === undefined) {
+        changes.set(name, { ...old, args, revises: this.has(old) ? old : old.revises });
+        continue;
+      }
       const row = method && {
         kind,
         key,
         name,
         method,
         args,
+        schedule,
         ...fresh(),
         ...times(reminder, nowMs),
       };
@@ -92,6 +103,10 @@ export class Agenda {
 
   apply(changes: Changes): void {
     for (const [name, row] of changes) {
+      if (row?.revises) {
+        row.revises.args = row.args;
+        continue;
+      }
       this.#delete(name);
       if (!row) continue;
       row.order = this.#saved++;
@@ -197,7 +212,7 @@ function byTime(a: Due, b: Due): number {
 }
 
 function times(reminder: ReminderLine, nowMs: number): Pick<Due, "atMs" | "tick"> {
-  const { cron, timezone = "", at_ms: atMs = nowMs, every_ms: everyMs } = reminder;
+  const { cron, timezone = "", every_ms: everyMs = 0, at_ms: atMs = nowMs + everyMs } = reminder;
   if (cron !== undefined) {
     const next = parseCron(cron, timezone);
     const tick: Due["tick"] = (dueMs, untilMs) => {

@@ -14,6 +14,7 @@ import { PartiError } from "./errors.js";
 import { handleOf } from "./handles.js";
 import { type Headers, normalized, traceHeaders } from "./headers.js";
 import type { Line } from "./protocol.js";
+import { spanMs } from "./times.js";
 import { argumentsToJson, checkedKey } from "./values.js";
 
 const CALL_TIMEOUT_MS = 30_000;
@@ -189,6 +190,7 @@ function prepare(
   o: CallOptions,
   outer: Parent | undefined,
 ): Call {
+  const timeoutMs = spanMs(o.timeoutMs, "timeoutMs");
   const call: Call = {
     kind,
     method,
@@ -196,7 +198,7 @@ function prepare(
     args: argumentsToJson(args, `${kind}.${method}: args`),
     id: o.id ?? RANDOM_PREFIX + randomUUID(),
     depth: 0,
-    timeoutMs: o.timeoutMs ?? CALL_TIMEOUT_MS,
+    timeoutMs: timeoutMs ?? CALL_TIMEOUT_MS,
     signal: o.signal,
     headers: o.headers && normalized(o.headers),
   };
@@ -219,6 +221,6 @@ function prepare(
       ? call.headers
       : { ...traceHeaders(outer.line.headers), ...call.headers },
     depth: (outer.line.depth ?? 0) + 1,
-    timeoutMs: o.timeoutMs ?? outer.leftMs,
+    timeoutMs: timeoutMs ?? outer.leftMs,
   };
 }

@@ -1,5 +1,7 @@
 /** The errors of the SDK. */
 
+import { type Span, spanMs } from "./times.js";
+
 const RETRY_AFTER_MS_MAX = 365 * 86_400_000;
 
 /** Whether a failed request ran. Only after `"no"` is it safe to send a plain message again. */
@@ -38,7 +40,7 @@ export class EntityError extends Error {
 }
 
 /**
- * Throw it in a reminder or tell to undo the turn and retry it after `delayMs`. It is neither logged
+ * Throw it in a reminder or tell to undo the turn and retry it after `delay`. It is neither logged
  * nor counted as a failure, but `attempt` grows, and the sender's later tells to this entity wait.
  * The delay is at least a millisecond and at most a year. In a call, it is an error like any other.
  */
@@ -46,8 +48,9 @@ export class RetryAfter extends Error {
   override name = "RetryAfter";
   readonly delayMs: number;
 
-  constructor(delayMs: number) {
-    if (typeof delayMs !== "number" || Number.isNaN(delayMs)) {
+  constructor(delay: Span) {
+    const delayMs = spanMs(delay, "the delay of RetryAfter");
+    if (delayMs === undefined || Number.isNaN(delayMs)) {
       throw new TypeError(`RetryAfter needs a number of milliseconds, not ${String(delayMs)}`);
     }
     super(`${delayMs} ms`);

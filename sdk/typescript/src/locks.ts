@@ -2,6 +2,7 @@
 
 import { LockLost, PartiError } from "./errors.js";
 import { OUTAGE_MS_MAX } from "./events.js";
+import { type Span, spanMs } from "./times.js";
 import { isTransient, pause, type Query, type Request, type Transport } from "./transport.js";
 import type { Bytes } from "./values.js";
 
@@ -12,7 +13,7 @@ const RETRY_MS = 50;
 
 export interface LockOptions {
   /** How long the lock outlives a holder that has crashed. The default is 10 seconds. */
-  ttlMs?: number;
+  ttlMs?: Span;
   /** What `holder` and `observe` show to others. */
   value?: Bytes;
   /** Stops the wait for the lock, as in `AbortSignal.timeout(5000)`. */
@@ -33,7 +34,7 @@ interface Grant {
   validUntil: number;
 }
 
-/** A held lock. It is renewed in the background until `release`. */
+/** A held lock. It is renewed in the background until `release`, or the end of `await using`. */
 export class Lock {
   readonly #lost = new AbortController();
   readonly #ended = new AbortController();
@@ -76,6 +77,11 @@ export class Lock {
     if (this.held) this.#end();
     await release(this.#transport, this.#grant.session);
     this.signal.throwIfAborted();
+  }
+
+  /** Does what `release` does, at the end of a block with `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
   }
 
   async #renew(): Promise<void> {
@@ -171,8 +177,9 @@ async function release(transport: Transport, session: number | undefined): Promi
   await transport.fetch(request).catch(() => undefined);
 }
 
-function acquisition(name: string, { ttlMs = TTL_MS, value }: LockOptions, more: Query): Request {
-  return { ...post("acquire", { name, ttl_ms: Math.ceil(ttlMs), ...more }), body: value };
+function acquisition(name: string, options: LockOptions, more: Query): Request {
+  const ttlMs = spanMs(options.ttlMs, "ttlMs") ?? TTL_MS;
+  return { ...post("acquire", { name, ttl_ms: Math.ceil(ttlMs), ...more }), body: options.value };
 }
 
 function post(action: string, query: Query): Request {

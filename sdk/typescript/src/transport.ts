@@ -6,6 +6,7 @@ import { WorkerDied } from "./deaths.js";
 import { EntityError, type Executed, PartiError } from "./errors.js";
 import type { LogSink } from "./logger.js";
 import { CONNECTIONS_MAX, Pool, REFUSED } from "./pool.js";
+import { type Span, spanMs } from "./times.js";
 import { type Bytes, checkParsed, parseExactly, toBytes } from "./values.js";
 
 const TIMEOUT_MS = 10_000;
@@ -29,7 +30,7 @@ const TRANSIENT = new Set([
 
 export interface RequestOptions {
   /** The default is 10 seconds. */
-  timeoutMs?: number;
+  timeoutMs?: Span;
   /** Stops the wait. The request may still run. */
   signal?: AbortSignal;
 }
@@ -94,7 +95,7 @@ export class Transport {
   }
 
   async #retry<T>(request: Request, read: Read<T>): Promise<T> {
-    const { timeoutMs = TIMEOUT_MS } = request;
+    const timeoutMs = spanMs(request.timeoutMs, "timeoutMs") ?? TIMEOUT_MS;
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs must be positive, not ${timeoutMs}`);
     const deadline = performance.now() + Math.min(timeoutMs, TIMEOUT_MS_MAX);
     let doubt: PartiError | undefined;

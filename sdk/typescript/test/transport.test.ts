@@ -248,3 +248,19 @@ test("events are not resumed after shedding", async (t) => {
   await assert.rejects(spelled, { reason: "DEADLINE_EXCEEDED", executed: "no" });
   assert.equal(seen.length, 1);
 });
+
+test("a lock is released at the end of its block, and takes Temporal's durations", async (t) => {
+  const paths: string[] = [];
+  const url = await listen(t, (request, response) => {
+    paths.push(request.url ?? "");
+    response.end('{"held":true,"session":7,"token":1,"valid_ms":60000}');
+  });
+  const [client, minute] = [new Client(url), Temporal.Duration.from({ minutes: 1 })];
+  await assert.rejects(async () => {
+    await using lock = await client.lock("a", { ttlMs: minute });
+    assert.ok(lock.held && (await client.holder("a", { timeoutMs: minute })));
+    throw new RangeError();
+  }, RangeError);
+  assert.match(paths[0] ?? "", /acquire.*ttl_ms=60000/);
+  assert.match(paths.at(-1) ?? "", /release.*session=7/);
+});
