@@ -95,6 +95,7 @@ class RemoteKind:
             self.methods[method].fan_out = True
         self.logs = entry.logs
         self.upgrades = entry.upgrades
+        self.intercepts = entry.intercepts
         self._fields = entry.fields
         self._defaults = entry.defaults
         self._initial = state_fields(entry.version, b"null")

@@ -48,6 +48,7 @@ class Line(msgspec.Struct, frozen=True):
     undefined: bool | None = None  # `ok` is null, and stands for JavaScript's `undefined`
     error: str | None = None
     args: list[Raw] | None = None  # the arguments of the error
+    rejected: bool | None = None  # the error came before the method, so it is not saved
     failed: str | None = None
     indirect: bool | None = None  # the method timed out, or failed because one of its calls did
     retry_after_ms: float | None = None  # the pause that a failed reminder or tell has chosen

@@ -27,6 +27,7 @@ class KindEntry(msgspec.Struct, frozen=True):
     logs: tuple[str, ...] = ()
     resumable: dict[str, Resumable] = {}
     fan_out: tuple[str, ...] = ()  # the subscriptions whose equal calls share their runs
+    intercepts: bool = False  # it has interceptors, which must also see the retry of a call
     fields: dict[str, list[str]] = {}  # the names in its state, by the path of their object
     defaults: dict[str, dict[str, Any]] = {}  # of those fields, by the same paths
     upgrades: bool = True  # it converts the states of lower versions

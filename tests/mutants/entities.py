@@ -17,6 +17,8 @@ _LOGS: Final = "tests/parti/entities/test_logs.py::test_"
 _REPAIRS: Final = "tests/parti_host/test_repairs.py::test_"
 _LOST: Final = "tests/parti/entities/test_lost_commits.py::test_"
 _TIMETABLE: Final = "tests/parti/entities/database/test_timetable.py::test_"
+_REPEATING: Final = "tests/parti/entities/test_repeating_reminders.py::test_"
+_RETRIES: Final = "tests/parti/entities/test_intercepted_retries.py::test_"
 _MODEL: Final = "tests/model/test_counterexamples.py::test_"
 
 ENTITIES: Final = (
@@ -73,6 +75,24 @@ ENTITIES: Final = (
         "self._changed[name] = self._turns",
         "pass",
         (_TRAPS + "a_scan_that_overlaps_a_deletion_does_not_run_the_reminder[sqlite]",),
+    ),
+    Mutant(
+        "cancelled-reminder-still-known",
+        "a repeating reminder that a repair has cancelled cannot be set again",
+        "parti/entities/_runtime/due/repeating.py",
+        "_mark",
+        "return xxh3_128_digest(pack((loaded.edits, *call)))",
+        "return xxh3_128_digest(pack(call))",
+        (_REPEATING + "a_reminder_that_a_repair_has_cancelled_can_be_set_again",),
+    ),
+    Mutant(
+        "saved-answer-skips-interceptors",
+        "another user with a call's id gets its answer",
+        "parti/entities/_runtime/turns.py",
+        "Turns.rejection",
+        "await self.code.replay(request.loaded, target, turn)",
+        "pass",
+        (_RETRIES + "another_user_learns_nothing_and_blocks_nothing",),
     ),
     Mutant(
         "idle-partition-not-woken",

@@ -38,6 +38,8 @@ type Invocation struct {
 // that error matches [context.DeadlineExceeded]. The first error is the outcome, even if an
 // interceptor does not return it. An interceptor's own error counts like one of the method, also
 // after next, because a turn is saved only when all interceptors have returned.
+//
+// Interceptors also enclose the saved response of a retried call. next then runs nothing.
 type Interceptor func(ctx context.Context, call Invocation, next func(context.Context) error) error
 
 // Intercepted returns copies of kinds whose methods run inside the interceptors, of which the first
@@ -59,7 +61,9 @@ func Intercepted(kinds []AnyKind, interceptors ...Interceptor) []AnyKind {
 func (in *invocation) intercept(interceptors []Interceptor, run runner) (done answer, err error) {
 	l := in.line
 	call := Invocation{Kind: l.Kind, Key: l.Key, Method: l.Method, Headers: maps.Clone(l.Headers), Due: l.Due}
+	hasBegun := false
 	err = in.inside(in.ctx, interceptors, call, func() (err error) {
+		hasBegun = true
 		if err = in.whole.Err(); err == nil {
 			done, err = run(in)
 		}
@@ -74,6 +78,7 @@ func (in *invocation) intercept(interceptors []Interceptor, run runner) (done an
 	if done.Failed != "" {
 		return done, nil
 	}
+	done.Rejected = !hasBegun
 	return done, err
 }
 

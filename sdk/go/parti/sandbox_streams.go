@@ -97,10 +97,12 @@ func (s *Sandbox) readTurn(ctx context.Context, c call, resumable bool, yield fu
 		return interrupted(ctx, nil, ExecutedNo)
 	}
 	var r *streamRun
+	var joins bool
 	id := receiptID{c.kind, c.method, c.key, c.id}
 	s.locked(func() {
 		if r = s.runs[id]; r != nil {
 			r.change(func() { r.readers++ })
+			joins = true
 			return
 		}
 		turn, release := context.WithTimeout(context.WithoutCancel(ctx), sandboxTurnTimeout)
@@ -108,6 +110,11 @@ func (s *Sandbox) readTurn(ctx context.Context, c call, resumable bool, yield fu
 		s.runs[id] = r
 	})
 	defer r.change(func() { r.readers-- })
+	if joins {
+		if err := s.replay(ctx, c); err != nil {
+			return err
+		}
+	}
 	if err := checkArguments(r.args, c); err != nil {
 		return err
 	}

@@ -204,16 +204,27 @@ def test_the_encoding_of_a_result_is_inside(app, method):
 @pytest.mark.parametrize(
     ("first", "second", "outcomes", "runs"),
     [
-        ("behaves", "refuses", [1, 1], 1),
-        ("refuses", "behaves", ["No", "No"], 1),
+        ("behaves", "behaves", [1, 1], 1),
+        ("behaves", "refuses", [1, "No"], 1),
+        ("behaves", "refuses_after", [1, "No"], 1),
+        ("behaves", "fails", [1, "own"], 1),
+        ("refuses", "behaves", ["No", 1], 1),
         ("refuses_after", "behaves", ["No", "No"], 1),
         ("fails_after", "behaves", ["own", 1], 2),
     ],
 )
-def test_only_a_saved_answer_skips_them(app, first, second, outcomes, runs):
+def test_they_enclose_a_saved_answer_and_save_no_rejection(app, first, second, outcomes, runs):
     key = new_key()
     assert [app.call("add", key, "", how, "same") for how in (first, second)] == outcomes
-    assert sum(note.startswith("outer Box") for note in app.read(key)[1]) == runs
+    seen = app.read(key)[1]
+    assert (sum(note.startswith("outer Box") for note in seen), seen.count("method")) == (2, runs)
+    assert app.call("add", key, "", "behaves", "same") == ("No" if first == "refuses_after" else 1)
+
+
+def test_they_enclose_the_saved_chunks_of_a_stream(app):
+    key, hows = new_key(), ("refuses", "behaves", "refuses", "behaves")
+    assert [app.call("chunks", key, "", how, "same", ALL) for how in hows] == ["No", [1]] * 2
+    assert app.read(key)[1].count("method") == 1
 
 
 def test_a_reader_that_leaves_is_a_cancellation(app):
