@@ -11,7 +11,8 @@ export type Moment = Date | { readonly epochNanoseconds: bigint };
 
 /** @internal Returns the milliseconds of a span, or `undefined` if there is none. */
 export function spanMs(span: Span | undefined, name: string): number | undefined {
-  if (span == null || typeof span === "number") return span ?? undefined;
+  if (span == null) return undefined;
+  if (typeof span === "number") return span;
   try {
     return span.total("milliseconds");
   } catch (cause) {

@@ -106,7 +106,10 @@ test("a time without a zone and a duration without a fixed length are refused", 
 });
 
 test("a retry may have its keys in another order", async () => {
-  const Shop = entity("Shop", { state: { n: 0 }, turns: { buy: (c, _: object) => ++c.state.n } });
+  const Shop = entity("Shop", {
+    state: { n: 0 },
+    turns: { buy: (c, order: { a: number; b: number }) => (c.state.n += order.a) },
+  });
   const shop = new Sandbox(Shop).entity(Shop, "a", "order-7");
   assert.deepEqual([await shop.buy({ a: 1, b: 2 }), await shop.buy({ b: 2, a: 1 })], [1, 1]);
   await assert.rejects(shop.buy({ a: 2, b: 1 }), { reason: "CONFLICT" });
