@@ -365,6 +365,8 @@ def _forwarding(command: str, text: str) -> click.Command:
             if command == "entities" and {"-h", "--help"}.issuperset(rest):
                 for verb, own in DATABASE_COMMANDS.items():
                     output.echo(f"  {verb:17}{own.short_help}")
+        elif (command, *rest[:1]) == ("entities", "reset"):
+            raise UsageError("a reset needs no cluster: run `parti entities reset STORE`")
         elif name.startswith("-"):  # kubectl would parse the name as one of its options
             usage = f"kubectl parti {command} NAME {name} ..."
             raise UsageError(f"the name of the PartiCluster comes before {name}: `{usage}`")

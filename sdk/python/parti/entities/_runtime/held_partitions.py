@@ -205,10 +205,11 @@ def _lost_commits(stored: Fence, confirmed: Fence) -> int:
 
 
 def _refusal(fence: Fence, taken: Taken, cluster_id: str) -> str:
-    remedy = "if this cluster replaces the former one, start with an empty database or run"
     cause = f"the database knows a later owner of partition {fence.partition}"
     if taken.cluster_id != cluster_id:
         cause = f"the database belongs to cluster {taken.cluster_id}"
-    command = f"python -m parti.entities adopt STORE {cluster_id}"
-    command += " (on Kubernetes: kubectl parti entities NAME adopt)"
-    return f"{cause}; {remedy}: {command}"
+    return (
+        f"{cause}; if this cluster replaces the former one, run: python -m parti.entities adopt "
+        f"STORE {cluster_id} (on Kubernetes: kubectl parti entities NAME adopt). To delete all "
+        "entities instead, stop the workers and run: parti entities reset STORE"
+    )

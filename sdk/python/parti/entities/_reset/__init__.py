@@ -1,0 +1,1 @@
+"""Empties an entity database that no worker uses, for `parti entities reset`."""
