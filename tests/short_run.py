@@ -7,7 +7,7 @@ seed. `python -m tests.short_run` installs the programs of the chosen tests.
 
 import subprocess
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -20,17 +20,18 @@ from tests.support.layout import ROOT
 
 # A commit at which every test that `.ci/run` chose from the groups has passed. Advance it when the
 # changes since then make the run too long.
-LAST_PASSED: Final = "b33119924eda9b9f54121345b2962b2fde5150ed"
+LAST_PASSED: Final = "31fbe2564c3844869f62db4d68b8b816722f8980"
 
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """Tests that need external programs, and that changes outside `folders` rarely break."""
+    """Tests that changes outside `folders` rarely break."""
 
     tests: tuple[str, ...]  # the beginnings of their ids, below tests/
     folders: tuple[str, ...] = ()
     programs: tuple[str, ...] = ()  # builds that no other test of a short run needs
     ignored: tuple[str, ...] = ()  # parts of `folders` that the tests do not use
+    is_whole: bool = False  # whether it also has tests that need no external program
 
     def is_affected_by(self, path: str) -> bool:
         return path.startswith(self.folders) and not path.startswith(self.ignored)
@@ -38,7 +39,30 @@ class Group:
 
 _HELLO: Final = "process/http_workers/test_hello.py::test_the_hello_example_counts_visits"
 _SCENARIOS: Final = ("manual", "applications", "operating", "encryption", "operator_away", "faults")
+_RAFT: Final = ("sidecar/parti_raft/", "tests/parti_raft/")
+_SHARD: Final = (*_RAFT, "sidecar/parti_kv/", "sidecar/parti_shard/", "tests/parti_shard/")
+_SDK: Final = "sdk/python/parti/"
+
+
+def _whole(tests: Sequence[str], *folders: str, ignored: tuple[str, ...] = ()) -> Group:
+    """Return a group of whole folders of tests, which a change of their own also starts."""
+    own = (f"tests/{test}" for test in tests)
+    return Group(tuple(tests), (*own, *folders), ignored=ignored, is_whole=True)
+
+
 GROUPS: Final = {
+    "Raft": _whole(("parti_raft/", "conformance/", "lincheck/"), *_RAFT),
+    "ownership, routing and the store": _whole(("parti_shard/", "parti_kv/"), *_SHARD),
+    "the operator's plans and the chart": _whole(
+        ("parti_operator/", "charts/"), "operator/", "charts/", "common/parti_common/kube/"
+    ),
+    "the gateway": _whole(
+        ("parti_gateway/", "parti_http2/", "process/gateway/"),
+        *(f"sidecar/parti_{x}/" for x in ("gateway", "http2", "http1_client", "sidecar/gateway")),
+    ),
+    "feeds and consumers": _whole(
+        ("feeds/", "consumers/"), _SDK, "sdk/go-nats/", ignored=(f"{_SDK}entities/",)
+    ),
     "the live page in a browser": Group(
         (
             "process/watching/test_incidents.py",
@@ -163,6 +187,8 @@ COMPILED_AGAIN: Final = (
     "tests/parti/test_",
     "tests/sim/",
 )
+_EXTERNAL: Final = frozenset({"external", "kube"})
+_NOT_IN_MAKE_TEST: Final = ("slow", "in_slow_file", "process", "external")
 SEED_STEP: Final = 3
 # The simulator's seeds are either few, or have once failed.
 _ALL_SEEDS: Final = "tests/sim/test_sim.py"
@@ -175,12 +201,15 @@ def changed_files(commit: str = LAST_PASSED) -> list[str]:
     return subprocess.check_output(["git", *command], cwd=ROOT, text=True, timeout=60).splitlines()
 
 
-def omitted(changed: Collection[str]) -> tuple[str, ...]:
-    """Return the beginnings of the ids of the external tests that these changes do not need."""
+def omitted(changed: Collection[str], *, whole: bool = False) -> tuple[str, ...]:
+    """Return the beginnings of the ids of the tests that these changes do not need.
+
+    With `whole`, those of the whole groups, and otherwise those of external tests.
+    """
     return tuple(
         f"tests/{test}"
         for group in GROUPS.values()
-        if not any(map(group.is_affected_by, changed))
+        if group.is_whole == whole and not any(map(group.is_affected_by, changed))
         for test in group.tests
         if f"tests/{test}".partition("::")[0] not in changed
     )
@@ -201,11 +230,12 @@ def needed_programs(changed: Collection[str]) -> list[str]:
 def chosen(items: Iterable[pytest.Item], changed: Collection[str]) -> list[pytest.Item]:
     """Return the tests of a short run. Each test that a mutant names is among them."""
     prefixes, cases, kept = omitted(changed), Counter[str](), []
+    folders = omitted(changed, whole=True)
     for item in items:
         function = item.nodeid.partition("[")[0]
         markers = {marker.name for marker in item.iter_markers()}
         is_kept = True
-        if markers & {"external", "kube"} and item.nodeid.startswith(prefixes):
+        if item.nodeid.startswith((*folders, *(prefixes if markers & _EXTERNAL else ()))):
             is_kept = False
         elif "slow" in markers and _is_only_seeded(item) and not function.startswith(_ALL_SEEDS):
             is_kept = cases[function] % SEED_STEP == 0
@@ -221,8 +251,8 @@ def _is_only_seeded(item: pytest.Item) -> bool:
 
 
 def _is_run_compiled(item: pytest.Item) -> bool:
-    is_quick = not (item.get_closest_marker("slow") or item.get_closest_marker("process"))
-    return not is_quick or item.nodeid.startswith(COMPILED_AGAIN)
+    is_new = any(map(item.get_closest_marker, _NOT_IN_MAKE_TEST))
+    return is_new or item.nodeid.startswith(COMPILED_AGAIN)
 
 
 @pytest.hookimpl(trylast=True)

@@ -12,6 +12,7 @@ from tests.mutants.table import MUTANTS
 from tests.programs import PROGRAMS
 from tests.remaining_run import OUTAGE, remaining
 from tests.short_run import GROUPS, chosen, needed_programs
+from tests.slow_files import SLOW_FILES, too_slow
 from tests.support.layout import ROOT
 
 JAVA = "tests/examples/test_java.py"
@@ -41,6 +42,30 @@ def test_a_group_runs_and_is_built_only_after_a_change_of_its_files(changed, run
     assert chosen([external, plain], [changed]) == ([external, plain] if runs else [plain])
     assert ("example-java" in needed_programs([changed])) == runs
     assert {"postgres", "nats-server", "redis-server", "kafka"} <= set(needed_programs([changed]))
+
+
+@pytest.mark.parametrize(
+    ("changed", "runs"),
+    [
+        ("operator/parti_operator/main.py", False),
+        ("sidecar/parti_raft/log.py", True),
+        ("tests/parti_kv/test_b.py", True),
+    ],
+)
+def test_a_whole_group_runs_after_a_change_of_its_tests_or_of_what_they_use(changed, runs):
+    tests = [item("tests/parti_kv/test_a.py::test_a", "slow")]
+    assert chosen(tests, [changed]) == (tests if runs else [])
+    assert remaining(tests, [changed]) == ([] if runs else tests)
+
+
+def test_the_files_with_the_most_tests_per_second_stay_in_make_test():
+    times = ["1\ta.py", "3\ta.py::x", "3\tb.py::x\t0.1", "3\tb.py::y", "0.1\tmarked.py"]
+    assert too_slow(times, budget_s=10.9) == ["a.py", "marked.py"]
+    assert too_slow(times, budget_s=11.1) == ["marked.py"]
+
+
+def test_the_slow_files_exist():
+    assert [file for file in SLOW_FILES if not (ROOT / file).is_file()] == []
 
 
 def test_an_ignored_part_of_a_groups_folder_does_not_start_its_tests():
