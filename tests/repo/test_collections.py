@@ -40,7 +40,7 @@ def test_survivors_of_a_test_are_frozen_and_its_garbage_is_collected(tmp_path):
     done = subprocess.run(
         [sys.executable, "-m", "pytest"],
         cwd=tmp_path,
-        env={**os.environ, "PYTEST_ADDOPTS": ""},
+        env={**os.environ, "PYTEST_ADDOPTS": "", "PYTHONPATH": str(ROOT)},
         capture_output=True,
         text=True,
         timeout=60,

@@ -48,7 +48,12 @@ def test_each_test_runs_once_and_only_a_marked_one_may_exceed_the_budget(
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-v", "-m", selection],
         cwd=tmp_path,
-        env={**os.environ, "PARTI_CPU_BUDGET_S": "0.2", "PYTEST_ADDOPTS": ""},
+        env={
+            **os.environ,
+            "PARTI_CPU_BUDGET_S": "0.2",
+            "PYTEST_ADDOPTS": "",
+            "PYTHONPATH": str(ROOT),
+        },
         capture_output=True,
         text=True,
         timeout=60,
