@@ -103,5 +103,6 @@ async def test_values_of_the_standard_library_outlast_the_python_that_saved_them
 @pytest.mark.slow_cases
 @each_archive("library")
 def test_shapes_outlast_the_python_that_recorded_them(archive, tmp_path):
+    """`record` accepts only safe changes, such as the members that `HTTPStatus` has gained."""
     unpack(archive, tmp_path)
-    check_shapes(tmp_path / "shapes.json", Shelf)
+    check_shapes(tmp_path / "shapes.json", Shelf, record=True)
