@@ -65,9 +65,8 @@ COPIED_CLASS: Final[ContextVar[Callable[[str, str], type | None] | None]] = Cont
 )
 
 _TEXTS: Final = {x.__name__: x for x in (Decimal, UUID, date, timedelta, bytearray)}
-_CONTAINERS: Final[dict[str, Any]] = {
-    x.__name__: x for x in (defaultdict, OrderedDict, Counter, *CONTAINERS)
-}
+_DICT_SUBCLASSES: Final[tuple[type[Any], ...]] = (defaultdict, OrderedDict, Counter)
+_CONTAINERS: Final[dict[str, Any]] = {x.__name__: x for x in (*_DICT_SUBCLASSES, *CONTAINERS)}
 _FACTORIES: Final = {x.__name__: x for x in (*SCALARS, *CONTAINERS, Counter, Decimal)}
 # The modules of saved value types, which the reader's application need not have imported.
 # Python 3.13 defined paths in `pathlib._local`.
