@@ -66,9 +66,9 @@ VALUES = {
     "SafeUUID": uuid.SafeUUID.safe,
     "Monday": calendar.MONDAY,  # an enum since Python 3.12
     "DecimalTuple": decimal.Decimal("1.5").as_tuple(),
-    "SplitResult": urllib.parse.urlsplit("https://example.com/a?b#c"),
-    "ParseResult": urllib.parse.urlparse("https://example.com/a;b?c#d"),
-    "DefragResult": urllib.parse.urldefrag("https://example.com/a#b"),
+    "SplitResult": urllib.parse.urlsplit("https://localhost/a?b#c"),
+    "ParseResult": urllib.parse.urlparse("https://localhost/a;b?c#d"),
+    "DefragResult": urllib.parse.urldefrag("https://localhost/a#b"),
 }
 
 

@@ -50,7 +50,7 @@ class Memory[T]:
 
 
 class Settings(pydantic.BaseModel, frozen=True):
-    url: pydantic.HttpUrl = pydantic.HttpUrl("https://example.com")
+    url: pydantic.HttpUrl = pydantic.HttpUrl("https://localhost")
 
 
 class Cached(Settings, frozen=True):
