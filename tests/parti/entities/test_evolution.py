@@ -327,7 +327,7 @@ async def test_a_replacing_tell_waits_for_newer_code_and_a_stream_fails():
         with pytest.raises(parti.HandlerFailed, match="`note`"):
             _ = [chunk async for chunk in box.entity(old, "k").each()]
         await box.entity(old, "k").later()
-        await until(lambda: box.worker.entity_counts.dropped_fields > 1)
+        await until(lambda: box.worker.entity_counts.dropped_fields == 2)
         await box.restart(new)
         await box.advance(60)
         assert await box.entity(new, "k").read() == "In(cents=2, note='rent')"

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from parti.entities._model.newer_attributes import has_computed_default
 from parti.entities._model.values import records
 from parti.entities._model.values.exact import descendants
 from parti.entities._model.values.hints import Option, bare, members, options
@@ -18,6 +19,7 @@ class Place:
 
     names: set[str] = field(default_factory=set)
     defaults: dict[str, Any] = field(default_factory=dict)  # those that are known, as saved
+    computed: set[str] = field(default_factory=set)  # names without one constant default
     aliases: set[str] = field(default_factory=set)  # more names that the code reads
     is_positional: bool = False  # a record is saved without its names
 
@@ -60,8 +62,14 @@ def _add(place: Place, option: Option) -> None:
     cls = option.cls
     place.names.update(_saved_fields(option))
     for name, one in (records.fields(cls) or {}).items():
+        is_constant = False
         with contextlib.suppress(Exception):  # it has no default, or its factory needs other values
-            place.defaults[one.key] = unpack(pack(records.default(cls, name, {})))
+            default = unpack(pack(records.default(cls, name, {})))
+            # Several classes may have one place.
+            is_constant = place.defaults.get(one.key, default) == default
+            place.defaults[one.key] = default
+        if not is_constant or has_computed_default(cls, name):
+            place.computed.add(one.key)
     if records.is_model(cls):
         for info in cls.model_fields.values():
             choices = getattr(info.validation_alias, "choices", [info.validation_alias])

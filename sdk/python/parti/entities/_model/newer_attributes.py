@@ -5,6 +5,7 @@ caller sends the names of the attributes that have their defaults throughout the
 """
 
 import dataclasses
+import inspect
 from collections.abc import Iterator
 from typing import Any
 
@@ -95,8 +96,23 @@ def constant_defaults(cls: Any) -> list[tuple[str, str, Any]]:
     ]
 
 
+def has_computed_default(cls: Any, name: str) -> bool:
+    """Return whether a field's factory is a function that can read anything, such as the clock."""
+    factory = _function_factory(cls, name)
+    code = getattr(factory, "__code__", None)
+    if code is None or any(map(inspect.iscode, code.co_consts)):
+        return factory is not None
+    return bool(code.co_names or code.co_freevars or code.co_varnames)
+
+
 def _constant_default(cls: Any, name: str) -> Any:
     """Return a field's default, or MISSING if its factory is no class, such as `list`."""
+    is_computed = _function_factory(cls, name) is not None
+    return records.MISSING if is_computed else records.default(cls, name, {})
+
+
+def _function_factory(cls: Any, name: str) -> Any:
+    """Return the factory of a field's default, or None if it has none or that is a class."""
     if records.is_model(cls):
         factory = cls.model_fields[name].default_factory
     elif issubclass(cls, msgspec.Struct):
@@ -105,8 +121,7 @@ def _constant_default(cls: Any, name: str) -> Any:
         factory = cls.__dataclass_fields__[name].default_factory
     else:
         default = next(x.default for x in cls.__attrs_attrs__ if x.name == name)
-        if getattr(default, "takes_self", False):
-            return records.MISSING
         factory = getattr(default, "factory", None)
-    is_computed = callable(factory) and not isinstance(factory, type)
-    return records.MISSING if is_computed else records.default(cls, name, {})
+        if getattr(default, "takes_self", False):
+            return factory
+    return factory if callable(factory) and not isinstance(factory, type) else None

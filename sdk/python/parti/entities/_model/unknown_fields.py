@@ -25,10 +25,17 @@ class UnknownFieldsError(TypeError):
 class UnknownFields:
     """Notes an entity's unknown data when a turn begins, and adds it to the turn's new state."""
 
-    def __init__(self, codec: StateCodec, values: Values, state: bytes, unknown: bytes) -> None:
+    def __init__(
+        self,
+        codec: StateCodec,
+        values: Values,
+        state: bytes,
+        unknown: bytes,
+        has_default: HasDefault = lambda _cls, _key, _value: False,
+    ) -> None:
         """`values` were decoded from `state`, and `unknown` is what `Loader.load` returned."""
         self._codec = codec
-        self.has_default: HasDefault = lambda _cls, _key, _value: False  # the runtime knows more
+        self._has_default = has_default
         self._before = saved_fields.split(state, codec.name)
         self._stored = saved_fields.split(unknown, codec.name)
         nested = [name for name in self._stored if name in codec.codecs]
@@ -52,14 +59,14 @@ class UnknownFields:
     def saved_form(self, values: Values, state: bytes) -> tuple[bytes, bytes]:
         """Return the bytes to save for the turn's state, and the unknown data for the next turn.
 
-        Raises UnknownFieldsError if the turn has replaced an object that has such data.
+        Raises UnknownFieldsError if the turn has replaced an object in which such data is set.
         """
         codecs = self._codec.codecs
         forms = saved_fields.split(state, self._codec.name)
         kept = {name: one for name, one in self._stored.items() if name not in codecs}
         if self._objects:
             left = [self._entries, *(values[x] for x in codecs)]
-            if replaced := self._owners.replaced(left, self.has_default):
+            if replaced := self._owners.replaced(left, self._has_default):
                 cls, key, value = replaced
                 raise UnknownFieldsError(
                     f"the turn replaces a {cls.__name__} of {self._codec.name} that has "

@@ -34,6 +34,8 @@ class Release(msgspec.Struct):
     retired: list[str] = []
     serial: int | None = None  # orders the releases by their first starts
     defaults: dict[str, dict[str, dict[str, str]]] = {}  # their digests, by kind, place and name
+    # By kind and place, the fields whose default may differ from one object to the next.
+    computed: dict[str, dict[str, list[str]]] = {}
 
 
 @dataclass
@@ -59,13 +61,13 @@ class History:
     """
 
     def __init__(self, rows: Sequence[bytes]) -> None:
-        self._recorded = [*map(_decode, rows)]
+        self.recorded = [*map(_decode, rows)]
         # 0.15 did not record first starts, so the last ones stand for them.
         unnumbered = iter(range(len(rows)))
-        self._serials = [next(unnumbered) if x.serial is None else x.serial for x in self._recorded]
+        self._serials = [next(unnumbered) if x.serial is None else x.serial for x in self.recorded]
         self._standing = [
             one
-            for at, one in enumerate(self._recorded)
+            for at, one in enumerate(self.recorded)
             if self._serials[at] == min(self._serials[at:])
         ]
 
@@ -75,7 +77,7 @@ class History:
         A default that differs from the recorded one gets the digest "". So a computed default adds
         one more row, and not one for each start.
         """
-        pairs = zip(self._serials, self._recorded, strict=True)
+        pairs = zip(self._serials, self.recorded, strict=True)
         same = [(serial, x) for serial, x in pairs if _has_same_names(own, x)]
         serial = min((x for x, _ in same), default=max(self._serials, default=-1) + 1)
         defaults = copy.deepcopy(own.defaults)
@@ -92,8 +94,8 @@ class History:
 
     def renamed_kinds(self, own: Release, saved: Collection[str]) -> tuple[set[str], set[str]]:
         """Return the kinds with saved entities that a release drops, and those that it adds."""
-        known = {name for release in self._recorded for name in release.kinds}
-        retired = {name for release in (own, *self._recorded) for name in release.retired}
+        known = {name for release in self.recorded for name in release.kinds}
+        retired = {name for release in (own, *self.recorded) for name in release.retired}
         served = {name for release in self._standing for name in release.kinds if name in saved}
         return served - own.kinds.keys() - retired, own.kinds.keys() - known - {*saved}
 
@@ -121,16 +123,16 @@ class History:
         for place, names in (pair for x in (own, *records) for pair in x.fields.items()):
             change.names_ever[place].update(names)
         for name in change.dropped:
-            if len(digests := _digests(self._recorded, kind, name)) == 1:
+            if len(digests := _digests(self.recorded, kind, name)) == 1:
                 change.defaults[name] = digests.pop()
         return change
 
     def _records(self, kind: str) -> Iterator[KindRecord]:
-        return (x.kinds[kind] for x in self._recorded if kind in x.kinds)
+        return (x.kinds[kind] for x in self.recorded if kind in x.kinds)
 
     def _started_after(self, release: Release, kind: str) -> Iterator[KindRecord]:
         """Yield the later records of a kind, the last one first."""
-        for one in reversed(self._recorded):
+        for one in reversed(self.recorded):
             if one is release:
                 return
             if kind in one.kinds:

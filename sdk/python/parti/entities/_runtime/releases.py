@@ -44,6 +44,7 @@ class Releases:
             {name: _described(kind, self._places[name]) for name, kind in kinds.items()},
             sorted({*retired}),
             defaults={name: _digests(places) for name, places in self._places.items()},
+            computed={name: _computed(places) for name, places in self._places.items()},
         )
         self._is_recorded = False
 
@@ -96,12 +97,18 @@ def _renamed_kind(gone: set[str], new: set[str]) -> str:
 
 
 def _described(kind: ServedKind, places: Mapping[str, Place]) -> KindRecord:
-    fields = {at: sorted(place.names) for at, place in places.items()}
+    # A manifest may list only the defaults of a place, whose names are then not compared.
+    named = ((at, x) for at, x in places.items() if x.names or not (x.defaults or x.computed))
+    fields = {at: sorted(place.names) for at, place in named}
     return KindRecord(kind.version, fields, kind.upgrades or kind.version == 1)
 
 
 def _digests(places: Mapping[str, Place]) -> dict[str, dict[str, str]]:
     return {at: {x: digest_of(y) for x, y in one.defaults.items()} for at, one in places.items()}
+
+
+def _computed(places: Mapping[str, Place]) -> dict[str, list[str]]:
+    return {at: sorted(one.computed) for at, one in places.items() if one.computed}
 
 
 def _fields(kind: str, names: Collection[Name]) -> str:
