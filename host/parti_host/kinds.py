@@ -98,11 +98,18 @@ class RemoteKind:
         self.intercepts = entry.intercepts
         self._fields = entry.fields
         self._defaults = entry.defaults
+        self._nested = entry.nested
         self._initial = state_fields(entry.version, b"null")
 
     def places(self) -> dict[str, Place]:
         """Return the fields that the manifest lists. A log counts, because it may have been one."""
-        found = {x: Place({*y}, {**self._defaults.get(x, {})}) for x, y in self._fields.items()}
+        found = {
+            at: Place({*self._fields.get(at, ())}, {**self._defaults.get(at, {})})
+            for at in (*self._fields, *self._nested, *self._defaults)
+            if at or at in self._fields
+        }
+        for at, place in found.items():
+            place.computed = {*self._nested.get(at, ())} - place.defaults.keys()
         if "" in found:
             found[""].names.update(self.logs)
             found[""].defaults.update({name: [] for name in self.logs})

@@ -61,6 +61,9 @@ class Line(msgspec.Struct, frozen=True):
     erased: bool | None = None  # the same, together with its reminders and the tells to it
     append: dict[str, list[Raw]] | None = None  # new entries, by log
     drop_before: dict[str, int] | None = None
+    # By place, the undeclared fields of the saved objects that the turn has replaced.
+    drops: dict[str, list[dict[str, Raw]]] | None = None
+    instead: Line | None = None  # the answer that counts if all of those have their defaults
 
     @property
     def changes(self) -> bool:

@@ -30,6 +30,7 @@ class KindEntry(msgspec.Struct, frozen=True):
     intercepts: bool = False  # it has interceptors, which must also see the retry of a call
     fields: dict[str, list[str]] = {}  # the names in its state, by the path of their object
     defaults: dict[str, dict[str, Any]] = {}  # of those fields, by the same paths
+    nested: dict[str, list[str]] = {}  # like `fields`, but a change of these is no rename
     upgrades: bool = True  # it converts the states of lower versions
 
 

@@ -78,9 +78,16 @@ func encodeArguments[A any](arg A, use purpose) (data json.RawMessage, err error
 	}
 	if err == nil && use == passed && !isPlain(reflect.TypeFor[A]()) {
 		// A tell or reminder that its method refuses would be saved, and retried for ever.
-		var list []json.RawMessage
-		must(json.Unmarshal(data, &list))
-		_, _, err = decodeArguments[A](list)
+		err = accepts[A](listOf(data))
 	}
 	return data, err
+}
+
+// accepts returns an error unless a method with the argument A would run with an argument list.
+func accepts[A any](list []json.RawMessage) error {
+	_, dropped, err := decodeArguments[A](list)
+	if err == nil && dropped != "" {
+		return fmt.Errorf("%s is not declared by the method's argument: leave it out", dropped)
+	}
+	return err
 }

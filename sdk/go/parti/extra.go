@@ -202,11 +202,11 @@ func recordsOf(v reflect.Value, data json.RawMessage) (records []*record) {
 	return records
 }
 
-// withUnknown adds the unknown fields of the structs in *pointer to its JSON, data. It returns a
-// *replacedError if the turn would lose such fields. The argument before lists the structs of the
+// withUnknown adds the unknown fields of the structs in *pointer to its JSON, data. It also
+// returns those that would lose such fields. The argument before lists the structs of the
 // loaded state, or is nil if they had no unknown fields. The argument appends is true if the turn
 // appended to a log, which may have taken a struct out of the state.
-func withUnknown(pointer any, data json.RawMessage, before []*record, appends bool) (json.RawMessage, error) {
+func withUnknown(pointer any, data json.RawMessage, before []*record, appends bool) (_ json.RawMessage, lost replacement) {
 	v := reflect.ValueOf(pointer).Elem()
 	if before == nil && !(mayHaveExtra(v.Type()) && hasExtra(v)) {
 		return data, nil
@@ -215,9 +215,7 @@ func withUnknown(pointer any, data json.RawMessage, before []*record, appends bo
 	if before != nil {
 		matchRecords(before, after)
 		// The outermost struct always keeps its fields.
-		if old := replaced(before[1:], after[1:], appends); old != nil {
-			return nil, &replacedError{old}
-		}
+		lost = replaced(before[1:], after[1:], appends)
 	}
 	merged := walker{visit: func(_ *record, v reflect.Value, _ json.RawMessage) fields {
 		r := after[next]
@@ -228,50 +226,9 @@ func withUnknown(pointer any, data json.RawMessage, before []*record, appends bo
 		return cmp.Or(r.match, r).unknown
 	}}.walk(v, data, record{})
 	if merged == nil {
-		return data, nil
+		return data, lost
 	}
-	return merged, nil
-}
-
-// replacedError says that a turn would lose the unknown fields of a struct. Newer code can run it.
-type replacedError struct{ *record }
-
-func (e *replacedError) Error() string {
-	what, remedy := "changes or replaces", "embed parti.Extra in that struct"
-	if shapeOf(e.Type).extra != nil {
-		what, remedy = "replaces", "edit or assign the original"
-	}
-	const format = "the turn is not saved, because it %s the struct with state%s.%s, which this code " +
-		"does not declare: deploy code that declares the field, or %s"
-	return fmt.Sprintf(format, what, e.field, slices.Min(slices.Collect(maps.Keys(e.unknown))), remedy)
-}
-
-// replaced returns a loaded struct whose unknown fields the turn would lose, or nil. They count as
-// lost if the struct is gone and the turn may have copied it to a new struct of its type or to a log.
-// A struct that was only deleted loses nothing.
-func replaced(before, after []*record, appends bool) *record {
-	type group struct {
-		reflect.Type
-		Extra
-	}
-	growth, made := map[group]int{}, map[reflect.Type]bool{}
-	for _, old := range before {
-		growth[group{old.Type, old.extra}]--
-	}
-	for _, now := range after {
-		growth[group{now.Type, now.extra}]++
-		made[now.Type] = made[now.Type] || now.match == nil && now.extra == Extra{}
-	}
-	for _, old := range before {
-		isLost := old.match == nil && (made[old.Type] || appends)
-		if shapeOf(old.Type).extra != nil {
-			isLost = growth[group{old.Type, old.extra}] < 0 && (made[old.Type] || growth[group{old.Type, Extra{}}] > 0)
-		}
-		if isLost && len(old.unknown) > 0 {
-			return old
-		}
-	}
-	return nil
+	return merged, lost
 }
 
 // hasExtra reports whether any Extra in a value holds fields.

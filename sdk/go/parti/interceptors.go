@@ -67,7 +67,7 @@ func (in *invocation) intercept(interceptors []Interceptor, run runner) (done an
 		if err = in.whole.Err(); err == nil {
 			done, err = run(in)
 		}
-		if done.Failed != "" {
+		if done.Failed != "" && done.Instead == nil {
 			return errors.New(done.Failed)
 		}
 		if err != nil && !isExpected(err) && in.mode.writes() && in.hasTimedOut() {
@@ -75,7 +75,7 @@ func (in *invocation) intercept(interceptors []Interceptor, run runner) (done an
 		}
 		return err
 	})
-	if done.Failed != "" {
+	if done.Failed != "" && done.Instead == nil {
 		return done, nil
 	}
 	done.Rejected = !hasBegun

@@ -156,7 +156,7 @@ func (l *Log[E]) encode(entries []E, position int) (texts []json.RawMessage, err
 	for index := range entries {
 		texts[index], err = encode(&entries[index], l.title()+indexStep(position+index), saved)
 		if err == nil {
-			texts[index], err = withUnknown(&entries[index], texts[index], nil, false)
+			texts[index], _ = withUnknown(&entries[index], texts[index], nil, false)
 		}
 		if err == nil && !isPlain(reflect.TypeFor[E]()) {
 			_, err = l.decode(texts[index], position+index)

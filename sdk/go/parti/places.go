@@ -9,19 +9,22 @@ import (
 	"strings"
 )
 
-// listedDefaultBytesMax limits the defaults in the manifest, whose own size is limited.
-const listedDefaultBytesMax = 256
+// These limit the defaults in the manifest, whose own size is limited.
+const listedDefaultBytesMax, listedPlacesMax = 256, 256
 
 // places returns the JSON names and the defaults of the structs in a state, by paths such as
-// "orders.address". Only a type's first path leads further.
+// "orders.address". Only a type's first path leads to further names. Its other paths lead to further
+// defaults, up to listedPlacesMax.
 func places(state reflect.Type, defaults json.RawMessage) (map[string][]string, map[string]fields) {
 	type place struct {
 		reflect.Type
 		path     string
 		defaults json.RawMessage
+		isNamed  bool
 	}
 	names, values, seen := map[string][]string{"": {}}, map[string]fields{}, map[reflect.Type]bool{}
-	for pending := []place{{state, "", defaults}}; len(pending) > 0; pending = pending[1:] {
+	others := 0 // the places below other paths
+	for pending := []place{{state, "", defaults, true}}; len(pending) > 0; pending = pending[1:] {
 		t, path, given := layout(pending[0].Type), pending[0].path, objectOf(pending[0].defaults)
 		if !holdsStructs(pending[0].Type) {
 			continue
@@ -33,17 +36,27 @@ func places(state reflect.Type, defaults json.RawMessage) (map[string][]string, 
 			given = zeroFields(t)
 		}
 		for _, f := range shapeOf(t).fields {
-			if names[path] = append(names[path], f.key); !seen[t] {
-				pending = append(pending, place{f.Type, strings.TrimPrefix(path+"."+f.key, "."), given[f.key]})
+			if pending[0].isNamed {
+				names[path] = append(names[path], f.key)
+			}
+			isFirst := pending[0].isNamed && !seen[t]
+			if isFirst || others < listedPlacesMax && holdsStructs(f.Type) && !repeats(path, f.key) {
+				if !isFirst {
+					others++
+				}
+				pending = append(pending, place{f.Type, strings.TrimPrefix(path+"."+f.key, "."), given[f.key], isFirst})
 			}
 			if value := given[f.key]; value != nil && len(value) <= listedDefaultBytesMax {
 				values[path] = with(values[path], f.key, value)
 			}
 		}
-		seen[t] = true
+		seen[t] = seen[t] || pending[0].isNamed
 	}
 	return names, values
 }
+
+// repeats reports whether a path has a step, as those of a recursive type do.
+func repeats(path, step string) bool { return strings.Contains("."+path+".", "."+step+".") }
 
 // zeroFields returns the JSON of a struct's zero value. It returns nil if a MarshalJSON method
 // panics for that value, which the application may never save.

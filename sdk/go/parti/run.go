@@ -72,11 +72,8 @@ func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner
 			before = stored{}
 		}
 		in.addLogChanges(&done)
-		if done.State, err = encodeState(&t.State, before, kind, len(done.Append) > 0); err != nil {
-			// The readers of a stream have seen chunks, so it must not run again unasked.
-			if in.mode == modeTurn && errors.As(err, new(*replacedError)) {
-				return answer{Busy: in.title() + ": " + err.Error()}, nil
-			}
+		var lost replacement
+		if done.State, lost, err = encodeState(&t.State, before, kind, len(done.Append) > 0); err != nil {
 			return answer{}, err
 		}
 		if string(done.State) == string(t.blank) {
@@ -84,6 +81,9 @@ func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner
 		}
 		done.Reminders, done.Tells, err = in.end()
 		done.Deleted, done.Erased = t.blank != nil, in.erased
+		if lost != nil && err == nil {
+			return lost.refusal(in, done), nil
+		}
 		return done, err
 	}
 }

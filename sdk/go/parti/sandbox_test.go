@@ -29,11 +29,11 @@ func TestAPeriodicReminderCountsMissedRunsUntilItIsCancelled(t *testing.T) {
 }
 
 func TestAFailedTellIsReportedAndRetried(t *testing.T) {
-	sandbox := parti.NewSandbox(gauge)
-	of(pass.Call(t.Context(), sandbox, "a", parti.Args{"keep", 1})).ok(t)
-	contains(t, fmt.Sprint(sandbox.Advance(0)), "Gauge.keep")
+	sandbox := parti.NewSandbox(inbox)
+	of(mail.Call(t.Context(), sandbox, "a", notice{"x", "first", 2, "error"})).ok(t)
+	contains(t, fmt.Sprint(sandbox.Advance(0)), "broken")
 	equal(t, sandbox.Advance(999*time.Millisecond), nil)
-	contains(t, fmt.Sprint(sandbox.Advance(time.Millisecond)), "Gauge.keep")
+	contains(t, fmt.Sprint(sandbox.Advance(time.Millisecond)), "broken")
 }
 
 // touch serves a kind, and returns the state that a turn which changes nothing sees.

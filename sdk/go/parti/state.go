@@ -62,23 +62,24 @@ func decodeKnown(data, defaults json.RawMessage, pointer any, name string, whole
 	return reader, err
 }
 
-// encodeState returns the JSON of a state, with the unknown data of the state that was read.
-func encodeState[S any](state *S, before stored, kind *Kind[S], appends bool) (json.RawMessage, error) {
+// encodeState returns the JSON of a state, with the unknown data of the state that was read. It also
+// returns the structs whose unknown data that JSON lacks.
+func encodeState[S any](state *S, before stored, kind *Kind[S], appends bool) (json.RawMessage, replacement, error) {
 	known, read, err := encodeAndRead(state, "state", saved)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	data, err := withUnknown(state, known, before.records, appends)
-	if err != nil || isPlain(reflect.TypeFor[S]()) {
-		return data, err
+	data, lost := withUnknown(state, known, before.records, appends)
+	if isPlain(reflect.TypeFor[S]()) {
+		return data, lost, nil
 	}
 	if bytes.Equal(data, known) && (read == nil || bytes.Equal(show(read), data)) {
-		return data, nil // the usual case of decodeState
+		return data, lost, nil // the usual case of decodeState
 	}
 	if _, _, err = decodeState[S](data, kind.defaults, true); err != nil {
 		err = fmt.Errorf("the state could not be read again: %w", err)
 	}
-	return data, err
+	return data, lost, err
 }
 
 // checkUpgrade examines each field that an upgrade has returned as json.Unmarshal reads it. It returns

@@ -144,10 +144,9 @@ func encodePlainly(state *awkward, use purpose) (json.RawMessage, error) {
 	if err = compareDecoded(v, data, reflect.New(v.Type()), use).in("state").or(nil); err != nil || use != saved {
 		return data, err
 	}
-	if data, err = withUnknown(state, data, nil, false); err == nil {
-		if _, _, err = decodeState[awkward](data, []byte("{}"), true); err != nil {
-			err = fmt.Errorf("the state could not be read again: %w", err)
-		}
+	data, _ = withUnknown(state, data, nil, false)
+	if _, _, err = decodeState[awkward](data, []byte("{}"), true); err != nil {
+		err = fmt.Errorf("the state could not be read again: %w", err)
 	}
 	return data, err
 }
@@ -160,7 +159,7 @@ func TestShortcutsChangeNeitherTheBytesNorTheVerdict(t *testing.T) {
 		use := purpose(seed % 3)
 		got, err := encode(&state, "state", use)
 		if use == saved {
-			got, err = encodeState(&state, stored{}, kind, false)
+			got, _, err = encodeState(&state, stored{}, kind, false)
 		}
 		want, refusal := encodePlainly(&state, use)
 		if fmt.Sprint(err) != fmt.Sprint(refusal) || err == nil && !bytes.Equal(got, want) {

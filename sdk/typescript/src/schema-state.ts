@@ -7,6 +7,7 @@
  *   changes it. The object notes it under `REPLACED`, which a spread copies too.
  */
 
+import { drop, type Drops, locate, type Places } from "./places.js";
 import { issuePaths, pathName, type Schema, validated } from "./schema.js";
 import { changedStateToJson, isPlainObject, isStateData, REPLACED, stateToJson } from "./values.js";
 import { stringify, toJson } from "./values.js";
@@ -21,7 +22,14 @@ export type Warn = (field: string, problem: string, detail?: string) => void;
 export interface Loaded {
   state: Fields;
   /** Returns the JSON to save for the state that a turn leaves. Throws if it would be changed. */
-  save: (state: Fields) => string;
+  save: (state: Fields, losses?: Losses) => string;
+}
+
+/** The saved fields that a turn drops. The host decides whether they hold anything. */
+export interface Losses {
+  drops: Drops;
+  /** Set if the turn must not be saved unless all of them are known to have their defaults. */
+  refusal?: string;
 }
 
 export const UNREAD =
@@ -34,11 +42,20 @@ const REFUSED =
   "such as one that depends on the time, move that check from the schema into a method";
 
 /** A call would lose data that this code does not read. Newer code can run it. */
-export class NeedsNewerCode extends TypeError {}
+export class NeedsNewerCode extends TypeError {
+  constructor(
+    message: string,
+    /** The saved field that a method would lose, after it has run. */
+    readonly lost?: Fields,
+  ) {
+    super(message);
+  }
+}
 
-function overwritten(name: string): NeedsNewerCode {
+function overwritten({ name, key, given }: Kept): NeedsNewerCode {
   const cause = `it changes ${name}, which the schema reads as another value than the saved one`;
-  return new NeedsNewerCode(`the turn is not saved, because ${cause}: deploy code that reads it`);
+  const message = `the turn is not saved, because ${cause}: deploy code that reads it`;
+  return new NeedsNewerCode(message, { [key]: given });
 }
 
 /** A field of an object that a schema has left out or replaced. */
@@ -53,6 +70,8 @@ interface Difference {
   isUnknown: boolean;
 }
 
+type Kept = Pick<Difference, "name" | "key" | "given">;
+
 /** By key: the saved value, and the JSON of the value that the code got for it. */
 type Replaced = ReadonlyMap<string, { name: string; given: unknown; shown: string }>;
 type Marked = Fields & { [REPLACED]?: Replaced };
@@ -65,20 +84,29 @@ export function parsed(schema: Schema, saved: unknown, name: string): Fields {
 }
 
 /** Returns the state for saved fields. */
-export function loadWithSchema(schema: Schema, saved: Fields, warn: Warn): Loaded {
-  const { state, differences } = readSaved(schema, saved, "the saved state");
+export function loadWithSchema(schema: Schema, places: Places, saved: Fields, warn: Warn): Loaded {
+  const { state, differences, input } = readSaved(schema, saved, "the saved state");
   const replaced = differences.filter(({ isUnknown }) => !isUnknown);
   for (const { name, isUnknown } of differences) warn(name, isUnknown ? UNREAD : KEPT);
-  const assigned: string[] = [];
+  const assigned: Kept[] = [];
   for (const difference of replaced) mark(difference, assigned);
   const before = differences.length ? objectsIn(state) : undefined;
-  const save = (left: Marked) => {
+  const save = (left: Marked, losses: Losses = { drops: new Map() }) => {
     if (left !== state) keepTopLevel(state, left, differences);
     const json = changedStateToJson(left);
     if (!differences.length && isReadAs(left, schema, json)) return json;
     if (assigned[0] !== undefined) throw overwritten(assigned[0]);
     const nested = differences.filter(({ holder }) => holder !== state);
-    if (before) refuseReplaced(nested, before, objectsIn(left));
+    const lost = before ? withReplacedObject(nested, before, objectsIn(left)) : [];
+    const located = lost.length ? locate(input, places) : undefined;
+    for (const { source, name, key, given, isUnknown } of lost) {
+      const refusal =
+        `the turn is not saved, because it replaces the object with ${name}, which this code does ` +
+        "not read: deploy code that reads it, or change the object or copy it with { ...object }";
+      if (!isUnknown) throw new NeedsNewerCode(refusal, { [key]: given });
+      losses.refusal ??= refusal;
+      drop(losses.drops, located?.get(source) ?? "*", { [key]: given });
+    }
     const differenceAfter = (text: string) =>
       firstDifference(JSON.parse(json), read(schema, JSON.parse(text), "state").state);
     if (replaced.length) {
@@ -86,7 +114,7 @@ export function loadWithSchema(schema: Schema, saved: Fields, warn: Warn): Loade
       if (succeeds(() => !differenceAfter(restored))) return restored;
     }
     const changed = differenceAfter(json);
-    if (!changed && replaced[0]) throw overwritten(replaced[0].name);
+    if (!changed && replaced[0]) throw overwritten(replaced[0]);
     if (!changed) return json;
     const remedy = "save a value that the schema puts out unchanged";
     throw new TypeError(`${pathName("state", changed)} would be read differently: ${remedy}`);
@@ -121,9 +149,10 @@ export function upgradeWithSchema(
   return state;
 }
 
-/** Returns the names of the fields that a schema's output lacks, such as `args[0].note`. */
-export function droppedFields(given: unknown, output: unknown, name: string): string[] {
-  return compare(given, output, name).flatMap((each) => (each.isUnknown ? [each.name] : []));
+/** Returns the name of a field that the output of its schema lacks, such as `args[0].note`. */
+export function droppedArgument(given: unknown[], output: unknown[], name: string) {
+  const differences = given.flatMap((each, n) => compare(each, output[n], `${name}[${n}]`));
+  return differences.find(({ isUnknown }) => isUnknown)?.name;
 }
 
 /** Reads a saved state. Go saves an empty slice or map as `null`, which a schema may refuse. */
@@ -159,7 +188,7 @@ function read(schema: Schema, saved: unknown, name: string) {
   for (const { holder, key, given, isUnknown } of differences) {
     if (isUnknown) define(holder, key, given);
   }
-  return { state, differences };
+  return { state, differences, input: saved };
 }
 
 /** Adds the fields that differ in a schema's output to `all`. An array's items have one name. */
@@ -208,13 +237,13 @@ function isReplaced(a: unknown, b: unknown): boolean {
 
 /**
  * Notes a replaced value at its object, until any value is assigned, even the fallback itself. A
- * new list or object may be derived from the replaced one, so its name is added to `assigned`.
+ * new list or object may be derived from the replaced one, so it is added to `assigned`.
  */
-function mark({ holder, name, key, given }: Difference, assigned: string[]): void {
+function mark({ holder, name, key, given }: Difference, assigned: Kept[]): void {
   const [marked, value] = [holder as Marked, holder[key]];
   marked[REPLACED] = new Map(marked[REPLACED]).set(key, { name, given, shown: stringify(value) });
   const set = (next: unknown) => {
-    if (value && typeof value === "object") assigned.push(name);
+    if (value && typeof value === "object") assigned.push({ name, key, given });
     marked[REPLACED] = new Map([...(marked[REPLACED] ?? [])].filter(([each]) => each !== key));
     define(holder, key, next);
   };
@@ -244,31 +273,27 @@ function withSavedValues(value: unknown): unknown {
         return [key, given.concat(withSavedValues(part.slice(given.length)))];
       }
     }
-    if (replaced && part && typeof part === "object") throw overwritten(replaced.name);
+    if (replaced && part && typeof part === "object") throw overwritten({ ...replaced, key });
     return [key, withSavedValues(part)];
   });
   return Object.fromEntries(entries);
 }
 
-/** Throws if a turn has dropped an object with kept data, and made one that lacks that data. */
-function refuseReplaced(kept: Difference[], before: Set<Fields>, after: Set<Fields>): void {
+/** Returns the kept data of the objects that a turn has dropped, if it has made one without it. */
+function withReplacedObject(kept: Difference[], before: Set<Fields>, after: Set<Fields>) {
   const made: Marked[] = [...after].filter((each) => !before.has(each));
   const unclaimed = new Map<string, Set<Marked>>(); // by key: the copies that stand for no original
-  for (const { holder, name, key, given, isUnknown } of kept) {
-    if (after.has(holder)) continue;
+  return kept.filter(({ holder, key, given, isUnknown }) => {
+    if (after.has(holder)) return false;
     const has = (each: Marked) => (isUnknown ? Object.hasOwn(each, key) : each[REPLACED]?.has(key));
     const copies = unclaimed.get(key) ?? new Set(made.filter(has));
     unclaimed.set(key, copies);
     const isCopy = (x: Marked) => (isUnknown ? x[key] : x[REPLACED]?.get(key)?.given) === given;
     const copy = find(copies, isCopy);
-    if (copy && copies.delete(copy)) continue;
+    if (copy && copies.delete(copy)) return false;
     const resembles = (each: Fields) => Object.keys(each).some((k) => Object.hasOwn(holder, k));
-    if (!made.some((each) => resembles(each) && !has(each))) continue;
-    throw new NeedsNewerCode(
-      `the turn is not saved, because it replaces the object with ${name}, which this code does ` +
-        "not read: deploy code that reads it, or change the object or copy it with { ...object }",
-    );
-  }
+    return made.some((each) => resembles(each) && !has(each));
+  });
 }
 
 function find<T>(items: Iterable<T>, test: (item: T) => boolean): T | undefined {
@@ -276,7 +301,7 @@ function find<T>(items: Iterable<T>, test: (item: T) => boolean): T | undefined 
   return undefined;
 }
 
-function objectsIn(value: unknown, found = new Set<Fields>()): Set<Fields> {
+export function objectsIn(value: unknown, found = new Set<Fields>()): Set<Fields> {
   if (isPlainObject(value)) found.add(value);
   if (value && typeof value === "object") for (const x of Object.values(value)) objectsIn(x, found);
   return found;

@@ -4,12 +4,15 @@
  * is kept. A state that would not be read back as it was written is refused.
  *
  * A schema declares fields exactly. Plain defaults do not: a nested object may also be a map or one
- * variant of a union, so its undeclared fields count as the application's own. A key that it lacks
- * may be a new field or a deleted entry, so a turn that deletes one records that under `REMOVED_KEY`.
+ * variant of a union, so its undeclared fields count as the application's own, unless the host knows
+ * a release that declares them. A key that it lacks may be a new field or a deleted entry, so a turn
+ * that deletes one records that under `REMOVED_KEY`.
  */
 
+import { drop, type Places, placesOfDefaults, placesOfSchema } from "./places.js";
 import { isSchema, pathName, type Schema } from "./schema.js";
-import type { Fields, Loaded, Path, Warn } from "./schema-state.js";
+import type { Fields, Loaded, Losses, Path, Warn } from "./schema-state.js";
+import { objectsIn } from "./schema-state.js";
 import { define, loadWithSchema, parsed, UNREAD, upgradeWithSchema } from "./schema-state.js";
 import { changedStateToJson, isPlainObject, stateToJson, stringify } from "./values.js";
 
@@ -19,6 +22,7 @@ export interface Shape {
   defaults: string;
   /** The top-level fields. A schema shows only those that have a default. */
   fields: string[];
+  places: Places;
   load: (saved: Fields | null, warn: Warn) => Loaded;
   /** Returns the saved state as `convert` returns it, without what the new version has dropped. */
   upgrade: (saved: Fields, convert: (saved: Fields) => Fields) => Fields;
@@ -31,8 +35,8 @@ const DEFAULTED =
   "is missing from the saved state, and gets its default. That is right for a new field. If it " +
   "is an entry of a map that parti 0.3 or another language deleted, give the state a schema";
 const REMOVED =
-  "is saved, although state does not declare the field. If newer code owns it, give the state " +
-  "a schema, which keeps it";
+  "is saved, although state does not declare the field. If newer code owns it, declare it " +
+  "in that code's state, or give the state a schema";
 const USE_SCHEMA = "give the state a schema, or raise version and convert it in upgrade";
 
 /** Returns the shape that the `state` of a definition declares. */
@@ -45,11 +49,14 @@ export function shapeOf(state: object, kind: string): Shape {
 function plainShape(given: Fields): Shape {
   const json = stateToJson(given);
   const [defaults, declared] = [JSON.parse(json) as Fields, new Set(Object.keys(given))];
+  const places = placesOfDefaults(given);
   const load: Shape["load"] = (stored, warn) => {
     const [saved, deleted] = splitRemoved(stored);
     const state = { ...(JSON.parse(json) as Fields), ...saved };
     const extras: Path[] = [];
+    const holders: Nested[] = [];
     visitNested(defaults, state, [], ({ object, path, missing, undeclared }, inner) => {
+      if (undeclared.length) holders.push({ object, path, missing, undeclared });
       extras.push(...undeclared.slice(0, 1).map((key) => [...path, key]));
       for (const key of missing) {
         if (deleted.some((each) => isSamePath(each, [...path, key]))) continue;
@@ -67,7 +74,7 @@ function plainShape(given: Fields): Shape {
     const unknown = declared.size ? Object.keys(state).filter((key) => !declared.has(key)) : [];
     for (const key of unknown) warn(`state.${key}`, UNREAD);
     const unread = trackReads(state, unknown);
-    const save = (left: Fields) => {
+    const save = (left: Fields, losses?: Losses) => {
       requireDeclared(defaults, left);
       const kept = [...unread].filter((k) => Object.hasOwn(state, k) && !Object.hasOwn(left, k));
       const read = unknown.filter((key) => !unread.has(key) && !Object.hasOwn(left, key));
@@ -79,7 +86,9 @@ function plainShape(given: Fields): Shape {
       const paths = removedPaths(defaults, left, deleted);
       if (paths.length) entries.push([REMOVED_KEY, paths]);
       const whole = entries.length ? { ...left, ...Object.fromEntries(entries) } : left;
-      return changedStateToJson(whole);
+      const text = changedStateToJson(whole); // which refuses a cycle
+      if (losses) noteReplaced(holders, left, places, losses);
+      return text;
     };
     return { state, save };
   };
@@ -87,7 +96,22 @@ function plainShape(given: Fields): Shape {
     const [saved, deleted] = splitRemoved(stored);
     return { ...convert(saved), ...(deleted.length ? { [REMOVED_KEY]: deleted } : {}) };
   };
-  return { defaults: json, fields: [...declared], load, upgrade };
+  return { defaults: json, fields: [...declared], places, load, upgrade };
+}
+
+/** Notes the undeclared fields of the objects that have left a state for another without them. */
+function noteReplaced(holders: Nested[], left: Fields, places: Places, { drops }: Losses): void {
+  let present: Set<Fields> | undefined;
+  for (const { object, path, undeclared } of holders) {
+    const [successor, place] = [valueAt(left, path), path.join(".")];
+    if (successor === object || !isPlainObject(successor)) continue;
+    const isLost = (key: string) =>
+      has(object, key) && !has(successor, key) && !places.get(place)?.has(key);
+    const lost = undeclared.filter(isLost).map((key) => [key, object[key]] as const);
+    if (lost.length && !(present ??= objectsIn(left)).has(object)) {
+      drop(drops, place, Object.fromEntries(lost));
+    }
+  }
 }
 
 /** Returns the application's own fields of a saved state, and the paths under `REMOVED_KEY`. */
@@ -165,10 +189,12 @@ function trackReads(state: Fields, keys: string[]): Set<string> {
 
 function schemaShape(schema: Schema, kind: string): Shape {
   const defaults = parsed(schema, {}, `the default of ${kind}'s state`);
+  const places = placesOfSchema(schema);
   return {
     defaults: stringify(defaults),
     fields: Object.keys(defaults),
-    load: (saved, warn) => loadWithSchema(schema, splitRemoved(saved)[0], warn),
+    places,
+    load: (saved, warn) => loadWithSchema(schema, places, splitRemoved(saved)[0], warn),
     upgrade: (saved, convert) => upgradeWithSchema(schema, splitRemoved(saved)[0], convert),
   };
 }

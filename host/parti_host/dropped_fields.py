@@ -1,0 +1,27 @@
+"""Decides whether a turn may drop saved fields that the application's code does not declare."""
+
+import msgspec
+
+from parti.entities._hosting import NewerFields, to_json
+from parti_host.kinds import RemoteKind
+from parti_host.lines import Line
+
+
+def lost_field(known: NewerFields, kind: RemoteKind, line: Line) -> tuple[str, bytes] | None:
+    """Return the path and the JSON of a field in `drops` that may hold a value, if there is one.
+
+    A line with `ok` comes from code that cannot tell such fields from the keys of a map. They then
+    count only if a release declares them.
+    """
+    may_pass = bool(line.ok) or line.instead is not None
+    for place, objects in (line.drops or {}).items():
+        for name, raw in (field for one in objects for field in one.items()):
+            if line.ok and not known.is_declared(kind.name, kind.version, place, name):
+                continue
+            try:
+                is_default = known.has_default(kind.name, place, name, msgspec.json.decode(raw))
+            except msgspec.DecodeError, RecursionError:  # such as a number that is out of range
+                is_default = False
+            if not (may_pass and is_default):
+                return f"{place}.{name}", b"%b:%b" % (to_json(name), raw)
+    return None
