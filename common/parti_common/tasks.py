@@ -54,3 +54,10 @@ def shield[T](work: Awaitable[T]) -> asyncio.Future[T]:
 
 async def _awaited[T](work: Awaitable[T]) -> T:
     return await work
+
+
+async def stop_tasks(tasks: tuple[asyncio.Task[Any], ...]) -> None:
+    """Cancel the tasks and wait until they have ended, without raising their exceptions."""
+    for task in tasks:
+        task.cancel()
+    await asyncio.wait(tasks)

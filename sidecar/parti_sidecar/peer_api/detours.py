@@ -11,7 +11,7 @@ from typing import Final
 from parti_shard.detours import DETOUR_TIMEOUT_MS, DetourPlanner, Records
 from parti_shard.ids import MemberId
 from parti_sidecar.peer_api.entrances import Entrance
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError
+from parti_sidecar.rpc.stream_errors import StreamBrokenError
 from parti_sidecar.running.sidecar import RunningSidecar
 
 SMALL_PACKETS: Final = "small packets"  # in place of a relay's name, which has no spaces

@@ -32,7 +32,7 @@ from parti_shard.ids import NO_MEMBER, MemberId
 from parti_sidecar.peer_api.detours import Detours
 from parti_sidecar.peer_api.dialling import ask_port, close_all, handshake_s
 from parti_sidecar.peer_api.handshake import LocalPeer
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError
+from parti_sidecar.rpc.stream_errors import StreamBrokenError
 from parti_sidecar.running.locating import Kept
 from parti_sidecar.running.sidecar import NOT_READY, RunningSidecar
 

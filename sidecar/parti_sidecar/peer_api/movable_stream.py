@@ -19,8 +19,9 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from parti_proto import peer_pb2
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError, decoded
+from parti_sidecar.rpc.decoding import decoded
 from parti_sidecar.rpc.message_stream import Duplex
+from parti_sidecar.rpc.stream_errors import StreamBrokenError
 
 
 class FrameHandler(Protocol):

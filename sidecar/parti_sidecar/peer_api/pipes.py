@@ -10,7 +10,7 @@ from typing import Final, cast
 
 from parti_common.streams.sockets import tune
 from parti_proto import peer_pb2
-from parti_sidecar.rpc.grpc_streams import decoded
+from parti_sidecar.rpc.decoding import decoded
 from parti_sidecar.rpc.message_stream import MessageStream
 
 WINDOW_BYTES: Final = 256 << 10  # covers 50 MB/s at a round trip of 5 ms

@@ -28,8 +28,9 @@ from parti_shard.levels import FIRST_LEVEL
 from parti_sidecar.peer_api.dialling import HANDSHAKE_MS
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.peer_api.member_calls import channel_to
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError, StreamWriter
+from parti_sidecar.rpc.grpc_streams import StreamWriter
 from parti_sidecar.rpc.status import failure_of, failure_of_call
+from parti_sidecar.rpc.stream_errors import StreamBrokenError
 from parti_sidecar.running.peers import PeerSidecar
 
 log = logging.getLogger(__name__)

@@ -16,8 +16,8 @@ from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiErro
 from parti_sidecar.peer_api.dialling import HELLO_KEY, STREAM_LIMITS, STREAM_PATHS
 from parti_sidecar.peer_api.inbound_streams import RPC_OF_KIND, Members
 from parti_sidecar.peer_api.relay import Relay
+from parti_sidecar.rpc.decoding import decoded
 from parti_sidecar.rpc.dialled_call import GREETING_KEY
-from parti_sidecar.rpc.grpc_streams import decoded
 from parti_sidecar.rpc.http2_server import AcceptedConnection, Http2Server
 from parti_sidecar.rpc.message_stream import MessageStream
 from parti_sidecar.rpc.socket_errors import TO_MEMBERS

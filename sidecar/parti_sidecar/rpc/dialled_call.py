@@ -19,10 +19,10 @@ from parti_http2.stream import (
     Stream,
 )
 from parti_shard.errors import MalformedFrameError, PartiError
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 from parti_sidecar.rpc.http2_protocol import Http2Protocol
 from parti_sidecar.rpc.message_stream import Duplex, MessageStream
 from parti_sidecar.rpc.status import failure_of_response
+from parti_sidecar.rpc.stream_errors import StreamBrokenError
 
 TICK_S = TICK_MS / 1000
 GREETING_KEY = "parti-accepted-bin"  # optional response metadata: the server's greeting

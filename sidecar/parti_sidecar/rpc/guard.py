@@ -22,10 +22,11 @@ from google.protobuf.message_factory import GetMessageClass
 from parti_common.logs import event
 from parti_shard.errors import Executed, Failure, PartiError, Reason
 from parti_sidecar.rpc.access import CallerLookup, NotAllowedError, audit, check_access
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError, decoded_or_stand_in, require_decoded
+from parti_sidecar.rpc.decoding import decoded_or_stand_in, require_decoded
 from parti_sidecar.rpc.large_requests import Reader
 from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.status import INTERNAL_TEXT, abort
+from parti_sidecar.rpc.stream_errors import StreamBrokenError
 
 log = logging.getLogger(__name__)
 

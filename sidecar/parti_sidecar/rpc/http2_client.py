@@ -18,8 +18,8 @@ from parti_http2.messages import Inbox, send_message
 from parti_http2.stream import DataReceived, Event, ResponseEnded, StreamReset
 from parti_shard.errors import Executed, Failure, MalformedFrameError, PartiError, Reason
 from parti_sidecar.rpc.dialled_call import CallOwner, ClientSocket, DialledCall
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 from parti_sidecar.rpc.status import failure_of_response
+from parti_sidecar.rpc.stream_errors import StreamBrokenError
 
 
 async def open_socket(dial: Dial, limits: Limits, timeout_s: float) -> ClientSocket:

@@ -15,8 +15,8 @@ from parti_http2.errors import StatusError
 from parti_http2.messages import Inbox, send_message
 from parti_http2.stream import Stream
 from parti_shard.errors import Failure, MalformedFrameError, PartiError, Reason
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError
 from parti_sidecar.rpc.http2_protocol import Http2Protocol
+from parti_sidecar.rpc.stream_errors import StreamBrokenError
 
 
 class Duplex(Protocol):

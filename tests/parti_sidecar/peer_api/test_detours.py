@@ -12,6 +12,7 @@ import pytest
 from parti_common.net.addresses import join_address
 from parti_common.net.credentials import load_credentials
 from parti_common.net.grpc_transport import Purpose, open_channel
+from parti_common.tasks import stop_tasks
 from parti_proto import app_pb2, peer_pb2, peer_pb2_grpc
 from parti_shard import detours
 from parti_shard.errors import PartiError, Reason, refuse
@@ -22,7 +23,6 @@ from parti_sidecar.peer_api.detour_driver import keep_detours
 from parti_sidecar.peer_api.dialling import HELLO_KEY, ask_port
 from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.process.grpc_servers import ApiSettings
-from parti_sidecar.rpc.grpc_streams import stop_tasks
 from parti_sidecar.tls.listeners import TlsListeners
 from parti_sidecar.tls.reloading import Tls
 from parti_sidecar.tls.stats import ListenerStats

@@ -15,7 +15,7 @@ from parti_sidecar.peer_api import dialling, duplicate_identity, locator
 from parti_sidecar.peer_api.duplicate_identity import DuplicateDetector
 from parti_sidecar.peer_api.forward_link import ForwardLink
 from parti_sidecar.peer_api.handshake import LocalPeer, this_run
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError
+from parti_sidecar.rpc.stream_errors import StreamBrokenError
 from tests.parti_operator.virtual_time import run_virtual
 from tests.parti_sidecar.stub_sidecar import CLUSTER, FakeCluster, StubSidecar
 from tests.support.waiting import until

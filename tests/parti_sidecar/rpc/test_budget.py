@@ -9,10 +9,10 @@ import grpc.aio
 import pytest
 
 from parti_common.streams.frame_stream import WRITE_STALL_MS
+from parti_common.tasks import stop_tasks
 from parti_proto import app_pb2
 from parti_shard.errors import Executed, PartiError, Reason, refuse
 from parti_sidecar.rpc.budget import SMALL_BYTES_MAX, Budget
-from parti_sidecar.rpc.grpc_streams import stop_tasks
 from parti_sidecar.rpc.large_replies import LargeReplies
 from parti_sidecar.rpc.large_requests import SEND_COUNTS_MS, LargeRequests
 from tests.parti_operator.virtual_time import now_ms, run_virtual

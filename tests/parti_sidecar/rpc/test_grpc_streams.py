@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from parti_sidecar.rpc.grpc_streams import StreamBrokenError, StreamWriter, read_within
+from parti_sidecar.rpc.grpc_streams import StreamWriter, read_within
+from parti_sidecar.rpc.stream_errors import StreamBrokenError
 
 
 class _Sink:
