@@ -82,8 +82,9 @@ def main() -> None:
     names = {target: image_name(target, registry, tag) for target in IMAGES}
     for target, name in names.items():
         _run("build", name, *chosen, "--target", target, "--tag", name, ".")
-    for name in names.values() if given.registry else ():
-        _run("push", name, name)
+    if given.registry:
+        for name in names.values():
+            _run("push", name, name)
     done = "Pushed" if given.registry else "Built"
     sys.stderr.write(f"{done} {', '.join(names.values())}. The flags for Helm are:\n")
     print(helm_flags(registry, tag))

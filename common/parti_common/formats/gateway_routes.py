@@ -187,8 +187,10 @@ def is_method(path: str) -> bool:
 
 def check_hook_path(path: str, routes: Iterable[Route]) -> None:
     """Check that a hook's path, which clients never reach, does not hide a whole route."""
+    if not path:
+        return
     prefix = [segment for segment in path.partition("?")[0].lower().split("/") if segment]
-    for route in routes if path else ():
+    for route in routes:
         if _covers(prefix, [segment.lower() for segment in route.segments]):
             raise ValueError(
                 f"clients never reach {path}, which hides the route {route.path}: "

@@ -378,7 +378,9 @@ def _initializing(spec: Mapping[str, Any], status: Mapping[str, Any]) -> str:
     """
     declared = spec.get("initContainers") or ()
     sidecars = {each["name"] for each in declared if each.get("restartPolicy") == "Always"}
-    for each in () if _holds(status, "Initialized") else status.get("initContainerStatuses") or ():
+    if _holds(status, "Initialized"):
+        return ""
+    for each in status.get("initContainerStatuses") or ():
         is_done = each["name"] in _OWN_CONTAINERS or (
             each["name"] in sidecars and each.get("started")
         )

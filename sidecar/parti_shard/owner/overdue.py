@@ -31,9 +31,10 @@ class Overdue:
             return
         self._search_at_ms = now_ms + _SEARCH_EVERY_MS
         oldest: dict[tuple[int, bytes], Arrival] = {}
-        for item in worker.delivered.values() if worker is not None else ():
-            if now_ms - item.deadline_ms >= OVERDUE_MS:
-                oldest.setdefault((item.partition, item.key if key_order else b""), item)
+        if worker is not None:
+            for item in worker.delivered.values():
+                if now_ms - item.deadline_ms >= OVERDUE_MS:
+                    oldest.setdefault((item.partition, item.key if key_order else b""), item)
         known, self.items = set(self.items), list(oldest.values())
         self._core.stats.handlers_overdue = len(self.items)
         if new := [item for item in self.items if item not in known]:

@@ -125,8 +125,10 @@ def _mode(directory: Path) -> TlsMode:
 
 def _file_stamps(directory: Path) -> tuple[tuple[str, int, int, int], ...]:
     """Return each file's name, inode, size and mtime, following Kubernetes' symlinks."""
+    if not directory.is_dir():
+        return ()
     found = []
-    for path in sorted(directory.iterdir()) if directory.is_dir() else ():
+    for path in sorted(directory.iterdir()):
         try:
             status = path.stat()
         except OSError:  # the file is being replaced

@@ -76,7 +76,9 @@ def held_by_errors(state: ClusterState, _going: tuple[int, ...]) -> str:
 def unreported_errors(state: ClusterState, _going: tuple[int, ...]) -> str:
     """Return a message that names a healthy new pod that cannot be judged yet, or ""."""
     old = _reports_to_compare(state)
-    for member in updated_members(state) if old else ():
+    if not old:
+        return ""
+    for member in updated_members(state):
         if not is_healthy(state, state.ordinal(member)):
             continue
         if (own := state.observed.sidecars.get(member.name)) is None:
