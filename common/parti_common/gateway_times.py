@@ -45,15 +45,16 @@ def derive_gateway_times(
     wait_ms: int | None = None,
     handover_ms: int = 0,
 ) -> GatewayTimes:
-    """Return the effective times. None stands for a time that the user has not set.
+    """Return the gateway's effective times. An argument is None if the user has not set it.
 
-    A handover reserves all of a given save time, but only a part of the default one. The rest is
-    added to a given wait, so that it causes no 503 during a move. Shortening the save instead could
-    lose data. Nothing is added to a wait that is too short even for the reserved part.
+    A handover reserves all of a configured save time, but only a part of the default one. A save
+    may take the rest too, because cutting it short could lose data. So a configured wait is
+    extended by that rest, and requests get no 503 during a move. A wait that does not even cover
+    the reserved part stays as it is.
 
-    The default wait grows until it outlasts a move. A given wait that equals the default does so
-    too, because `--print-config` writes that value. For an owner, it also outlasts a request that
-    takes the whole `handover_ms`.
+    The default wait is extended to outlast a move, including a request that takes the whole
+    `handover_ms`. A configured wait that equals the default counts as the default, because
+    `--print-config` writes that value.
     """
     finish_ms = FINISH_MS if finish_ms is None else finish_ms
     reserved_ms, whole_ms = (_RESERVED_SAVE_MS, SAVE_MS) if save_ms is None else (save_ms, save_ms)

@@ -42,7 +42,10 @@ def check_server(
 
 
 def server_warnings(cluster: ClusterSpec) -> list[str]:
-    """Return the faults of a spec that `check_server` has let pass, and an override that is on."""
+    """Return a warning for each fault of the spec, and one if `allowKeyChange` is set.
+
+    `check_server` rejects only new faults, so those of the running pods are reported here.
+    """
     found = [str(each.problem) for each in _faults(cluster, {}, ())]
     if cluster.gateway is not None and cluster.gateway.allows_key_change:
         found.append(
