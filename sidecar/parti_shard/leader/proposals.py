@@ -6,7 +6,7 @@ every command names the epoch that it expects.
 """
 
 from collections.abc import Collection, Iterable
-from itertools import takewhile
+from itertools import batched, takewhile
 
 from parti_shard.ids import NO_MEMBER, PartitionId, SessionId
 from parti_shard.state_machine.command_codec import COMMANDS_MAX
@@ -121,8 +121,7 @@ class Proposals:
 
 def entries(commands: list[Command]) -> Iterable[list[Command]]:
     """Split commands into log entries. An expiry stays with the first grants."""
-    for start in range(0, len(commands), COMMANDS_MAX):
-        yield commands[start : start + COMMANDS_MAX]
+    return [list(batch) for batch in batched(commands, COMMANDS_MAX, strict=False)]
 
 
 def cost(table: TableState, partitions: Collection[PartitionId]) -> int:

@@ -6,6 +6,7 @@ completes an interrupted one, and items without a marker are never removed.
 
 import json
 from collections.abc import Iterator
+from itertools import batched
 
 from parti_common.formats import items
 from parti_kv.commands import Op
@@ -29,14 +30,14 @@ async def declare_items(
         actions += Action(TxnOp.DELETE, key), Action(TxnOp.DELETE, items.mark_of(key))
     for key in written:
         actions += Action(TxnOp.PUT, key, wanted[key]), Action(TxnOp.PUT, items.mark_of(key))
-    for start in range(0, len(actions), items.BATCH_ITEMS):
-        txn = Txn(then=tuple(actions[start : start + items.BATCH_ITEMS]))
+    for number, batch in enumerate(batched(actions, items.BATCH_ITEMS, strict=False)):
         try:
-            await calls.write(Write(Op.TXN, b"", txn=txn), timeout_ms)
+            await calls.write(Write(Op.TXN, b"", txn=Txn(then=batch)), timeout_ms)
         except PartiError as error:
-            if not start:
+            if not number:
                 raise
-            text = f"{error}; {start // 2} of {len(actions) // 2} changes were made"
+            done = number * items.BATCH_ITEMS // 2
+            text = f"{error}; {done} of {len(actions) // 2} changes were made"
             raise PartiError(Failure(error.failure.reason, Executed.UNKNOWN, text)) from error
     return admin_pb2.DeclareItemsReply(written=len(written), removed=len(removed))
 

@@ -3,6 +3,7 @@
 import builtins
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
+from itertools import batched
 from typing import Any
 
 from parti._arguments import as_text, listed, whole
@@ -78,17 +79,16 @@ class ItemSet:
         """Apply the puts and deletes in batches; return how many of the keys existed before."""
         if declared := await self._declared(by_key):
             raise NotExecuted(items.declared_text(min(declared)), Reason.CONFLICT)
-        actions = tuple(by_key.values())
-        found = 0
-        for start in range(0, len(actions), items.BATCH_ITEMS):
-            batch = actions[start : start + items.BATCH_ITEMS]
+        found = done = 0
+        for batch in batched(by_key.values(), items.BATCH_ITEMS, strict=False):
             try:
                 result = await self._kv.txn(then=batch, timeout=self._timeout)
             except PartiError as error:
-                if start:
-                    error.add_note(f"the first {start} of {len(actions)} items are done")
+                if done:
+                    error.add_note(f"the first {done} of {len(by_key)} items are done")
                 raise
             found += sum(action.found for action in result.actions)
+            done += len(batch)
         return found
 
     async def _declared(self, by_key: Mapping[bytes, object]) -> set[bytes]:
