@@ -62,7 +62,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the oldest supported one, which the pins must allow
+          python-version: "3.14" # the oldest supported one, which the pins must allow
       - run: make setup
       - run: .venv/bin/python tools/lock_requirements.py --upgrade
       - run: make test

@@ -21,7 +21,7 @@ jobs:
       fail-fast: false
       matrix:
         target: [test, slow]
-        python: ["3.11", "3.15"]
+        python: ["3.14", "3.15"]
     steps:
       - uses: actions/checkout@v5
         with:

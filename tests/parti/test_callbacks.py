@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -80,7 +79,6 @@ async def test_a_wrapped_callback_does_not_begin_after_it_was_cut_off() -> None:
     assert call.cancelled()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are deferred since 3.14")
 @pytest.mark.parametrize("shape", ["function", "partial(function)", "Cache()", "Cache().__call__"])
 async def test_on_assigned_may_name_types_that_only_type_checkers_import(
     sidecar: FakeSidecar, shape: str

@@ -20,7 +20,7 @@ async def awaits_compiled(inner: Any) -> None:
 def delegates(inner: Any) -> Any:
     yield from inner
 """
-# Python 3.11 does not warn yet, so the awaited object prints the arguments that it gets.
+# The awaited object prints the arguments that it gets.
 USE = """
 from tiny import waits
 

@@ -103,7 +103,7 @@ def build(clone: Path) -> None:
         write_image(dist / name, OTHER_ARCHITECTURE, target)
     for platform in ("macosx_11_0_arm64", "linux_x86_64"):
         plain = dist / f"parti-{VERSION}-py3-none-any.whl"
-        shutil.copy(plain, dist / f"parti-{VERSION}-cp311-cp311-{platform}.whl")
+        shutil.copy(plain, dist / f"parti-{VERSION}-cp314-cp314-{platform}.whl")
 
 
 def _build_images(clone: Path) -> None:

@@ -158,7 +158,7 @@ def test_each_image_has_both_architectures_under_one_tag(published, clone):
 
 
 def test_the_index_and_the_page_have_their_files(published):
-    ends = (".tar.gz", "-py3-none-any.whl", "-cp311-cp311-macosx_11_0_arm64.whl")
+    ends = (".tar.gz", "-py3-none-any.whl", "-cp314-cp314-macosx_11_0_arm64.whl")
     packages = {f"parti-{VERSION}{end}" for end in ends}
     assert {path.name for path in (published.folder / "index").iterdir()} == packages
     checked = published.run("sha256sum --check SHA256SUMS", published.home / "page")

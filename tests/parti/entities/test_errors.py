@@ -39,29 +39,21 @@ class Letter(Parcel):
         pass
 
 
-async def _fail_in_a_group() -> None:
-    """Fail inside a TaskGroup, which before Python 3.13 leaves the task marked as cancelling."""
-
-    async def fail() -> None:
-        raise ConnectionError
-
-    with contextlib.suppress(ExceptionGroup):
-        async with asyncio.TaskGroup() as group:
-            group.create_task(fail())
+async def _swallow_a_cancellation() -> None:
+    """Leave the task marked as cancelling, as a library with a timeout of its own may."""
+    asyncio.current_task().cancel()
+    with contextlib.suppress(asyncio.CancelledError):
+        await asyncio.sleep(0)
 
 
-class Grouped(Log):
+class Swallowing(Log):
     async def hang(self) -> None:
-        task = asyncio.current_task()
-        assert task is not None
-        task.cancel()  # imitates a TaskGroup; a real one could swallow the timeout
-        with contextlib.suppress(asyncio.CancelledError):
-            await asyncio.sleep(0)
+        await _swallow_a_cancellation()
         await asyncio.Event().wait()
 
     @parti.shared
     async def ask(self) -> int:
-        await _fail_in_a_group()
+        await _swallow_a_cancellation()
         return await self.chain(["a"], "g")
 
 
@@ -90,15 +82,15 @@ async def test_a_failing_tell_does_not_hide_that_of_another_method(
     assert [caplog.text.count(f"{kind}.find of 'a'") for kind in ("Parcel", "Letter")] == [1, 1]
 
 
-async def test_a_turn_times_out_after_a_failed_task_group() -> None:
-    async with Sandbox(Grouped, turn_timeout=0.01, drain_timeout=5) as box:
+async def test_a_turn_times_out_after_a_swallowed_cancellation() -> None:
+    async with Sandbox(Swallowing, turn_timeout=0.01, drain_timeout=5) as box:
         with pytest.raises(parti.HandlerFailed, match="ran longer"):
-            await box.entity(Grouped, "a").hang()
+            await box.entity(Swallowing, "a").hang()
 
 
-async def test_a_move_ends_a_shared_call_after_a_failed_task_group(box: Sandbox) -> None:
-    await box.restart(Grouped, Log)
-    call = asyncio.ensure_future(box.entity(Grouped, "a").ask())
+async def test_a_move_ends_a_shared_call_after_a_swallowed_cancellation(box: Sandbox) -> None:
+    await box.restart(Swallowing, Log)
+    call = asyncio.ensure_future(box.entity(Swallowing, "a").ask())
     await GATES["g"].reached.wait()
     async with asyncio.timeout(30):
         await box.move("a")

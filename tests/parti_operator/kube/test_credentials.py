@@ -285,7 +285,7 @@ async def test_watches_check_the_certificate_for_the_tls_server_name(
     assert await ask("api.example") == 404
 
 
-@pytest.mark.parametrize("flags", [0, ssl.VERIFY_X509_STRICT], ids=["Python 3.11", "Python 3.13"])
+@pytest.mark.parametrize("flags", [0, ssl.VERIFY_X509_STRICT], ids=["lenient", "strict"])
 @pytest.mark.parametrize(
     ("trusted", "name", "answer"),
     [

@@ -8,7 +8,6 @@ import asyncio
 import logging
 import time
 from abc import ABC, abstractmethod
-from threading import get_ident
 from typing import ClassVar
 
 from parti import _limits as limits
@@ -60,7 +59,6 @@ class StreamKeeper(ABC):
         self.loop = asyncio.get_running_loop()
         self.stream: FrameStream | None = None  # set while a stream is established
         self.refusal: PartiError | None = None  # set while new operations must fail at once
-        self._thread_id = get_ident()
         self._sidecar = sidecar
         self._backoff = StreamBackoff()
         self._task = start_task(as_coroutine(self._run), name="parti-stream", loop=self.loop)
@@ -96,13 +94,8 @@ class StreamKeeper(ABC):
             self.stream.wake_soon()
 
     def check_caller(self) -> None:
-        """Raise if called from another loop.
-
-        The thread is compared first, because `get_running_loop` is a system call in Python 3.11.
-        """
-        if get_ident() != self._thread_id or not self.loop.is_running():
-            check_loop(self.loop)
-            self._thread_id = get_ident()  # a loop can move to another thread
+        """Raise if called from another loop."""
+        check_loop(self.loop)
 
     def check_usable(self) -> None:
         """Raise if called from another loop, or if the client is closed or permanently refused."""

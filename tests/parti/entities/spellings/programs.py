@@ -1,6 +1,6 @@
 """Generates the source of an entity class twice: with plain annotations, and with other spellings.
 
-Both modules have the same classes and values. Python 3.12 and later also get their own syntax.
+Both modules have the same classes and values.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from collections.abc import Iterator
 from types import ModuleType
 from typing import NamedTuple
 
-HAS_SYNTAX = sys.version_info >= (3, 12)
 MODULE = "spelled_shop"
 
 HEAD = """
@@ -123,7 +122,6 @@ class Program:
         self._plain, self._spelled = [HEAD], [HEAD]
         if self._chance(0.4):
             self._spelled.insert(0, "from __future__ import annotations")
-        self._is_deferred = len(self._spelled) > 1 or sys.version_info >= (3, 14)
         # pydantic decodes other records in a model itself, and ignores their bases' arguments.
         self.has_clear_plain_form = True
         self._entity(self._type(self._random.randint(0, 3)))
@@ -153,7 +151,7 @@ class Program:
 
     def _alias(self, value: str, *variables: str) -> str:
         name, listed = self._name("Alias"), ", ".join(variables)
-        if self._chance(0.7) and HAS_SYNTAX:
+        if self._chance(0.7):
             self._spelled.append(f"type {name}{f'[{listed}]' if listed else ''} = {value}")
         else:
             value = repr(value) if self._chance(0.2) else value
@@ -209,7 +207,7 @@ class Program:
         if base != "NamedTuple" and self._chance(0.5):
             self.has_clear_plain_form &= not in_model or "pydantic" in base
             head = f"Base{name}({base + ', ' if base else ''}Generic[T])"
-            if self._chance(0.5) and HAS_SYNTAX and base != "TypedDict":
+            if self._chance(0.5) and base != "TypedDict":
                 head = f"Base{name}[T]({base})"
             self._spelled.append(f"{decorator}\nclass {head}:\n    part: {form.format('T')}")
             self._spelled.append(f"{decorator}\nclass {name}(Base{name}[{hint}]): pass")
@@ -232,7 +230,7 @@ class Program:
             parts["error"] = "@dataclass(slots=True)"
         if self._chance(0.3):
             parts["name"] = "Base(parti.Entity, Generic[T])"
-            if self._chance(0.5) and HAS_SYNTAX:
+            if self._chance(0.5):
                 parts["name"] = "Base[T](parti.Entity)"
             parts["subclass"] = (
                 f"class Middle(Base[U], Generic[T, U]): pass\nclass Shop(Middle[int, {hint}]): pass"
@@ -240,9 +238,9 @@ class Program:
             hint = "T"
         if self._chance(0.1):
             log = f"{self._alias('parti.Log[T]', 'T')}[{{}}]"
-        if self._chance(0.15) and self._is_deferred:
+        if self._chance(0.15):
             parts["stream"] = "AsyncIterator"
-        if self._chance(0.1) and self._is_deferred:
+        if self._chance(0.1):
             parts["more"] = "    _cache: Connection\n    pool: typing.ClassVar[Connection]\n"
             parts["more"] += "    def list(self): ...\n    def dict(self): ..."
         self._spelled.append(source(hint, "Final[{}]" if self._chance(0.1) else "{}", log))

@@ -2,7 +2,6 @@
 
 import contextlib
 import re
-import sys
 from datetime import date
 
 import pytest
@@ -17,13 +16,13 @@ from parti.entities._model.versions.recorded import Recorded
 from parti.entities.testing import Sandbox, check_shapes
 from tests.manual.pages import DOCS, blocks
 from tests.parti.entities.spellings.places import UNTYPED_PLACES, read, write
-from tests.parti.entities.spellings.programs import HAS_SYNTAX, HEAD, imported
+from tests.parti.entities.spellings.programs import HEAD, imported
 
 DEFERRED = "from __future__ import annotations\n"
 TS = "Ts = typing.TypeVarTuple('Ts')\n"
 BY_ID = 'ById = TypeAliasType("ById", dict[str, T], type_params=(T,))\n'
 # Since Python 3.14, annotations are deferred without that import, in another way.
-deferring = pytest.mark.parametrize("start", [DEFERRED, ""][: 1 + (sys.version_info >= (3, 14))])
+deferring = pytest.mark.parametrize("start", [DEFERRED, ""])
 
 
 @pytest.fixture(autouse=True)
@@ -32,11 +31,8 @@ def _repeated_warnings():
 
 
 def alias(name, value, *variables):
-    if HAS_SYNTAX:
-        listed = ", ".join(variables).replace("Ts", "*Ts")
-        return f"type {name}{f'[{listed}]' if listed else ''} = {value}\n"
-    given = "".join(f"{x}," for x in variables)
-    return f"{name} = TypeAliasType({name!r}, {value!r}, type_params=({given}))\n"
+    listed = ", ".join(variables).replace("Ts", "*Ts")
+    return f"type {name}{f'[{listed}]' if listed else ''} = {value}\n"
 
 
 def shop(hint, more=""):

@@ -17,7 +17,7 @@ async def within(timeout_s: float, work: Coroutine[Any, Any, Any], title: str) -
         async with limit:
             result = await resumed(work, waits_for)
     except (TimeoutError, asyncio.CancelledError) as error:
-        # Before Python 3.13, a failed TaskGroup leaves its task marked as cancelling. The timeout
+        # Work that swallows a cancellation leaves its task marked as cancelling. The timeout
         # then mistakes its own cancellation for an external one and raises CancelledError.
         if limit.expired():
             raise _too_long(title, timeout_s) from error
