@@ -7,6 +7,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from parti_common.kube.clusters import OLDEST_RELEASE
 from tests.repo import tidy_rules as rules
 
 ROOT = Path(__file__).parents[2]
@@ -73,6 +74,19 @@ def test_only_the_listed_modules_read_annotations_as_release_0_8() -> None:
     code = {name: text for name, text in _texts(".py").items() if not name.startswith("tests/")}
     readers = {name for name, text in code.items() if rules.reading_of_0_8(text)}
     assert readers == rules.READERS_OF_0_8
+
+
+@pytest.mark.slow
+def test_only_the_readers_of_stored_data_name_a_release_before_the_last() -> None:
+    suffixes = (".py", ".go", ".ts", ".js", ".mjs", ".java", ".rs", ".sql", ".proto", ".yaml")
+    exempt = ("tests/", "sdk/typescript/test/", *rules.READERS_OF_STORED_DATA)
+    code = {name: text for name, text in _texts(*suffixes).items() if not name.startswith(exempt)}
+    assert _broken(lambda text: rules.releases_before(OLDEST_RELEASE[1], text), code) == []
+
+
+def test_a_release_is_found_across_the_lines_of_a_comment() -> None:
+    comment = "// A worker of\n// 0.14 waits for 0.1 s, and one of 0.15 does not."
+    assert [len(rules.releases_before(minor, comment)) for minor in (14, 15, 16)] == [0, 1, 2]
 
 
 @pytest.mark.slow

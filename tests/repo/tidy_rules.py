@@ -60,6 +60,28 @@ READERS_OF_0_8 = frozenset(
 )
 _READING_OF_0_8 = re.compile(r"\b(?:AS_0_8|as_release_0_8)\b")
 
+# A release follows a word. A figure that does has a unit, or is a share or the start of a range.
+_RELEASE = re.compile(
+    r"[A-Za-z](?<!such as)(?<!so that)(?<!both)(?<!else) 0\.([1-9]\d?)(?:\.\d+)?\b"
+    r"(?!(?:(?:,| and| to| or) [\d.]+)* (?:m?s|seconds?|[KkM]i?B|%|times|cores?|of|/)(?!\w))"
+)
+# Only these folders and files may name a release before the last one, because they read its data.
+READERS_OF_STORED_DATA = (
+    "operator/parti_operator/names.py",
+    "sdk/python/parti/entities/_checks/",
+    "sdk/python/parti/entities/_model/",
+    "sdk/python/parti/entities/_runtime/database_check.py",
+    "sdk/python/parti/entities/_runtime/python/release_0_8.py",
+    "sdk/python/parti/entities/stores/",
+    "sdk/python/parti/feeds/_reading.py",
+    "sdk/python/parti/kafka/_cursor.py",
+    "sdk/python/parti/nats/_positions.py",
+    "sdk/python/parti/redis/_cursor.py",
+    "sdk/typescript/src/state.ts",
+    "sidecar/parti_shard/state_machine/cluster_machine.py",
+    "sidecar/parti_sidecar/membership/home_namespace.py",
+)
+
 _STARTS_TASKS = frozenset(
     {"Task", "TaskGroup", "as_completed", "create_task", "ensure_future", "gather", "shield"}
     | {"run_coroutine_threadsafe"}
@@ -110,6 +132,16 @@ def unfinished(text: str) -> list[str]:
 def reading_of_0_8(source: str) -> list[str]:
     """Report each use of the reading of annotations of release 0.8."""
     return _matches(_READING_OF_0_8, source)
+
+
+def releases_before(minor: int, text: str) -> list[str]:
+    """Report each mention of a release before `0.minor`, with its context."""
+    text = " ".join(re.sub(r"(?m)^\s*(?:#|//|--|\*) ", "", text).split())
+    return [
+        text[max(found.start() - 30, 0) : found.end() + 30]
+        for found in _RELEASE.finditer(text)
+        if int(found[1]) < minor
+    ]
 
 
 def eager_tasks(source: str) -> list[str]:
