@@ -274,7 +274,7 @@ async def test_an_item_that_cancels_its_own_task_has_failed_and_pauses(
     assert (pauses_s, app.worker.counts.item_failures) == ([1_000, 2_000, 3_000], 3)
 
 
-async def test_a_swallowed_cancellation_is_repeated(
+async def test_a_failed_task_group_is_repeated(
     sidecar: FakeSidecar, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_limits, "ITEM_END_MS", 10)

@@ -8,7 +8,7 @@ import parti
 from parti.testing import FakeSidecar
 
 
-async def test_a_swallowed_cancellation_does_not_stop_a_later_message(sidecar: FakeSidecar) -> None:
+async def test_a_failed_task_group_does_not_stop_a_later_message(sidecar: FakeSidecar) -> None:
     async def fail() -> None:
         raise ConnectionError
 

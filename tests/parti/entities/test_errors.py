@@ -39,21 +39,29 @@ class Letter(Parcel):
         pass
 
 
-async def _swallow_a_cancellation() -> None:
-    """Leave the task marked as cancelling, as a library with a timeout of its own may."""
-    asyncio.current_task().cancel()
-    with contextlib.suppress(asyncio.CancelledError):
-        await asyncio.sleep(0)
+async def _fail_in_a_group() -> None:
+    """Fail inside a TaskGroup, which cancels the task that waits for it."""
+
+    async def fail() -> None:
+        raise ConnectionError
+
+    with contextlib.suppress(ExceptionGroup):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
 
 
-class Swallowing(Log):
+class Grouped(Log):
     async def hang(self) -> None:
-        await _swallow_a_cancellation()
+        task = asyncio.current_task()
+        assert task is not None
+        task.cancel()  # imitates a TaskGroup; a real one could swallow the timeout
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(0)
         await asyncio.Event().wait()
 
     @parti.shared
     async def ask(self) -> int:
-        await _swallow_a_cancellation()
+        await _fail_in_a_group()
         return await self.chain(["a"], "g")
 
 
@@ -82,15 +90,15 @@ async def test_a_failing_tell_does_not_hide_that_of_another_method(
     assert [caplog.text.count(f"{kind}.find of 'a'") for kind in ("Parcel", "Letter")] == [1, 1]
 
 
-async def test_a_turn_times_out_after_a_swallowed_cancellation() -> None:
-    async with Sandbox(Swallowing, turn_timeout=0.01, drain_timeout=5) as box:
+async def test_a_turn_times_out_after_a_failed_task_group() -> None:
+    async with Sandbox(Grouped, turn_timeout=0.01, drain_timeout=5) as box:
         with pytest.raises(parti.HandlerFailed, match="ran longer"):
-            await box.entity(Swallowing, "a").hang()
+            await box.entity(Grouped, "a").hang()
 
 
-async def test_a_move_ends_a_shared_call_after_a_swallowed_cancellation(box: Sandbox) -> None:
-    await box.restart(Swallowing, Log)
-    call = asyncio.ensure_future(box.entity(Swallowing, "a").ask())
+async def test_a_move_ends_a_shared_call_after_a_failed_task_group(box: Sandbox) -> None:
+    await box.restart(Grouped, Log)
+    call = asyncio.ensure_future(box.entity(Grouped, "a").ask())
     await GATES["g"].reached.wait()
     async with asyncio.timeout(30):
         await box.move("a")
