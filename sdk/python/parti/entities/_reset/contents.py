@@ -8,7 +8,7 @@ nothing that it read before.
 from typing import Final, NamedTuple
 
 # A database of an earlier release lacks some of them.
-EMPTIED: Final = (
+EMPTIED: Final[tuple[str, ...]] = (
     "parti_cluster",
     "parti_fence",
     "parti_entity",
