@@ -22,6 +22,7 @@ from parti.entities._model.saved_fields import SavedFields, take_lists
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.values.plain import pack, to_json, unpack
 from parti.entities._runtime.logs import Row
+from parti.entities._runtime.newer_fields import DeclaredFields
 from parti.entities._runtime.scanned_logs import ScannedLogs
 from parti.entities.stores import Saved
 from parti.entities.stores._scan import check_kind, described_versions, open_scan
@@ -46,6 +47,8 @@ async def export_kind(
     """
     async with contextlib.aclosing(await open_scan(url, snapshot=True)) as scan:
         check_kind(kind, [name async for name in scan.kinds()], note)
+        if current is not None:
+            DeclaredFields(await scan.releases()).inform_conversions([current])
         scanned = ScannedLogs(scan, None if current is None else current.logs)
         export = _Export(scanned, write, logs, current)
         async for key, saved in (scanned if logs else scan).states(kind):

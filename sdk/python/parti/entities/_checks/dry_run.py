@@ -39,6 +39,7 @@ from parti.entities._runtime.logs import (
     Row,
     check_logs,
 )
+from parti.entities._runtime.newer_fields import DeclaredFields
 from parti.entities._runtime.scanned_logs import ScannedLogs
 from parti.entities.stores import Due, Saved
 from parti.entities.stores._scan import QueryTable, Scan, described_versions
@@ -83,9 +84,11 @@ class DryRun:
     async def read_all(self, scan: Scan) -> None:
         """Read every row of the database, and note the findings."""
         tables, versions = await scan.query_tables(), defaultdict[str, Counter[int]](Counter)
+        declared = DeclaredFields(await scan.releases())
         async for name in scan.kinds():
             if name in self._kinds:
                 kind = self._kinds[name]
+                declared.inform_conversions([kind])
                 logs = ScannedLogs(scan, kind.logs)
                 async for key, saved in logs.states(name):
                     versions[name][(saved.version - 1) % VERSION_MAX + 1] += 1

@@ -6,7 +6,7 @@ still, that version converts it first, so versions form a chain.
 
 import contextlib
 import functools
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Any, Protocol
 
 import msgspec
@@ -19,10 +19,11 @@ from parti.entities._model.methods import Arguments, Method
 from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.values import records
 from parti.entities._model.values.annotations import FAILURES, as_release_0_8
-from parti.entities._model.values.codec import Codec
+from parti.entities._model.values.codec import Codec, Forms
 from parti.entities._model.values.conform import Conformer
 from parti.entities._model.values.hints import options
-from parti.entities._model.values.plain import pack
+from parti.entities._model.values.owners import Owners
+from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.versions.conversion import Conversion, check_assigned
 from parti.entities._model.versions.described import Described, own_name
 from parti.entities._model.versions.functions import Function
@@ -65,6 +66,8 @@ class Step:
                 text = "leave it in the oldest class, and use `parti.converts` here"
                 raise TypeError(f"{new.name} has `previous`, so its `{hook}` never runs: {text}")
         self._old, self._new = old, new
+        # Gets a place, a field that `old` lacks, and its value. Only a database's record can tell.
+        self.has_default: Callable[[str, Any, Any], bool] = lambda _place, _key, _value: False
         # The `converts` functions that were registered for a log or a method, by its name.
         self._by_name: dict[str, Any] = {}
         self._of_state: Function | None = None
@@ -129,8 +132,12 @@ class Step:
         if unknown:
             for name, forms in saved_fields.split(unknown).items():
                 if name in given:
-                    self._check_read(old.state.codecs[name], forms.plain, given[name])
-                raise self._unread(f"data in {old.name}.{name}")
+                    self._check_read(old.state.codecs[name], forms, given[name])
+                    is_unset = self._is_unset(old.state.codecs[name], forms, given[name])
+                else:
+                    is_unset = not forms.exact and self.has_default("", name, unpack(forms.plain))
+                if not is_unset:
+                    raise self._unread(f"data in {old.name}.{name}")
         for name in new.logs:
             if given.pop(name, None):
                 text = "would come from a default or from `upgrade`: give the log another name"
@@ -156,7 +163,7 @@ class Step:
         with self.conversion.reading_old():
             value = old.decode(entry)
         if entry.version == self._old.version and not saved.is_json:
-            self._check_read(old.value_codec, saved.forms[field.name].plain, value)
+            self._check_read(old.value_codec, saved.forms[field.name], value)
         if field.name in self._by_name:
             value = self.conversion.run(self._by_name[field.name], value)
         value = self.conversion.convert(value, copies=False)
@@ -178,7 +185,7 @@ class Step:
                 value = step.result(old, answer)
             else:
                 value = old.result.receive(answer.ok, answer.exact, answer.members, msgpack=True)
-                self._check_read(old.result, bytes(answer.ok), value)
+                self._check_read(old.result, Forms(bytes(answer.ok)), value)
         if result.is_kept:
             return value
         return _checked(method.result, conversion.convert(value), within_models=True)
@@ -242,7 +249,7 @@ class Step:
             for (codec, forms), value in zip(
                 old.forms_in(call), [*args, *kwargs.values()], strict=True
             ):
-                self._check_read(codec, forms.plain, value)
+                self._check_read(codec, forms, value)
         args, kwargs = old.with_defaults(args, kwargs)
         if function := self._by_name.get(method.name):
             result = self.conversion.run(function, *args, **kwargs)
@@ -324,9 +331,19 @@ class Step:
             text = f"and `previous` is version {self._old.version}: keep a class for each version"
             raise TypeError(f"this {self._new.name} was saved as version {version}, {text}")
 
-    def _check_read(self, codec: Codec, saved: bytes, value: Any) -> None:
-        if paths := codec.unread(saved, pack(value)):
+    def _check_read(self, codec: Codec, saved: Forms, value: Any) -> None:
+        paths = codec.unread(saved.plain, pack(value))
+        if paths and not self._is_unset(codec, saved, value):
             raise self._unread(f"`{paths[0].rpartition('.')[2]:.80}` in {codec.title}")
+
+    def _is_unset(self, codec: Codec, saved: Forms, value: Any) -> bool:
+        """Return whether all that a value lacks of its saved form are fields at their defaults."""
+        owners = Owners([value])
+        owners.note(value, saved)
+        is_owned = not codec.unread(saved.plain, owners.into_plain(value, pack(value)))
+        return is_owned and owners.are_unset(
+            lambda cls, key, item: self.has_default(f"({cls.__name__})", key, item)
+        )
 
     def _unread(self, what: str) -> TypeError:
         return TypeError(

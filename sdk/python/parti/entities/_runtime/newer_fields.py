@@ -5,11 +5,13 @@ costs a turn nothing, and also serves rows that were saved before. A value count
 only if all releases that declare the field agree, because any of them may run again.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any
 
 from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
+from parti.entities._model.kinds import Kind
 from parti.entities._runtime.batcher import Batcher
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.database_errors import DatabaseUnavailableError
@@ -17,23 +19,21 @@ from parti.entities._runtime.records import HeldPartition
 from parti.entities._runtime.release_history import History, Release, digest_of
 
 
-class NewerFields:
+class DeclaredFields:
     """What the recorded releases declare. Those of 0.15 are left out, as they list no defaults."""
 
-    def __init__(self, common: Common) -> None:
-        self._common = common
-        self._reads = Batcher[None, None](common, lambda _: self._read())
-        self._releases: list[Release] = []
+    def __init__(self, rows: Sequence[bytes] = ()) -> None:
+        self._set(rows)
+
+    def _set(self, rows: Sequence[bytes]) -> None:
+        self._releases = [x for x in History(rows).recorded if x.serial is not None]
         self._digests: dict[tuple[str, str, str], set[str]] = {}  # of the fields that they declare
 
-    async def refresh(self, held: HeldPartition) -> None:
-        """Read the releases once after a take, since only earlier owners ran other code."""
-        if not held.knows_releases:
-            try:
-                await self._reads.ask(None)
-            except DatabaseUnavailableError as error:
-                raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
-            held.knows_releases = True
+    def inform_conversions(self, kinds: Iterable[object]) -> None:
+        """Let the conversions of Python classes skip the undeclared fields that hold nothing."""
+        for kind in (x for one in kinds if isinstance(one, Kind) for x in one.history):
+            if kind.step:
+                kind.step.has_default = partial(self.has_default, kind.name)
 
     def is_declared(self, kind: str, version: int, place: str, name: str) -> bool:
         """Return whether any release of a kind's version declares a field."""
@@ -47,10 +47,6 @@ class NewerFields:
             self._digests[kind, place, name] = digests
         return digests == {digest_of(value)}
 
-    async def _read(self) -> None:
-        recorded = History(await self._common.database.releases()).recorded
-        self._releases, self._digests = [x for x in recorded if x.serial is not None], {}
-
     def _declared(self, kind: str, place: str, name: str) -> Iterator[str]:
         """Yield each release's digest. One that lacks a class may have it under a new name."""
         releases = [x for x in self._releases if kind in x.kinds]
@@ -62,6 +58,27 @@ class NewerFields:
                 places = [x for x in fields if having and x.startswith("(") and x not in beside]
             digests = (_digest(release, kind, at, name) for at in places)
             yield from (x for x in digests if x is not None)
+
+
+class NewerFields(DeclaredFields):
+    """Follows the record of releases while a worker runs."""
+
+    def __init__(self, common: Common) -> None:
+        super().__init__()
+        self._common = common
+        self._reads = Batcher[None, None](common, lambda _: self._read())
+
+    async def refresh(self, held: HeldPartition) -> None:
+        """Read the releases once after a take, since only earlier owners ran other code."""
+        if not held.knows_releases:
+            try:
+                await self._reads.ask(None)
+            except DatabaseUnavailableError as error:
+                raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
+            held.knows_releases = True
+
+    async def _read(self) -> None:
+        self._set(await self._common.database.releases())
 
 
 def _digest(release: Release, kind: str, place: str, name: str) -> str | None:

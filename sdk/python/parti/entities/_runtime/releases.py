@@ -13,6 +13,7 @@ from parti.entities._runtime.code import ServedKind
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.database_errors import DatabaseUnavailableError
 from parti.entities._runtime.dropped_values import Search
+from parti.entities._runtime.newer_fields import DeclaredFields
 from parti.entities._runtime.release_history import (
     Change,
     History,
@@ -51,7 +52,8 @@ class Releases:
     async def check(self) -> None:
         """Raise RenamedError for an unconverted change, or DatabaseUnavailableError."""
         common = self._common
-        history = History(await common.ask(common.database.releases()))
+        history = History(rows := await common.ask(common.database.releases()))
+        DeclaredFields(rows).inform_conversions(self._kinds.values())
         saved = await common.ask(common.database.kinds())
         gone, new = history.renamed_kinds(self._own, saved)
         found = [_renamed_kind(gone, new)] if gone and new else []

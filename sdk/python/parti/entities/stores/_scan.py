@@ -121,6 +121,10 @@ class Scan(ABC):
         """Close the connection."""
 
     @abstractmethod
+    async def releases(self) -> list[bytes]:
+        """Return the recorded releases, as `Store.releases` does. Older databases have none."""
+
+    @abstractmethod
     async def _fetch(self, query: str, *values: object) -> Sequence[Any]: ...
 
     @abstractmethod
@@ -195,6 +199,11 @@ class _Sqlite(Scan):
     async def _named(self, kind: str, keys: Sequence[str]) -> Sequence[Any]:
         return self._first_page(_SQLITE_NAMED.format(",".join(["(?)"] * len(keys))), *keys, kind)
 
+    async def releases(self) -> list[bytes]:
+        if not await self._fetch("SELECT 1 FROM sqlite_master WHERE name = 'parti_release'"):
+            return []
+        return [x for (x,) in await self._fetch("SELECT data FROM parti_release ORDER BY rowid")]
+
     def _first_page(self, query: str, *values: object) -> Sequence[Any]:
         with closing(self._execute(query, values)) as cursor:  # an open one would hold a snapshot
             return next_page(cursor, PAGE_ROWS)
@@ -241,6 +250,12 @@ class _Postgres(Scan):
 
     async def _named(self, kind: str, keys: Sequence[str]) -> Sequence[Any]:
         return await self._page(_POSTGRES_NAMED, _STATE_COLUMNS, "n", kind, keys)
+
+    async def releases(self) -> list[bytes]:
+        readable = "SELECT 1 WHERE has_table_privilege(to_regclass('parti_release'), 'SELECT')"
+        if not await self._fetch(readable):
+            return []
+        return [x for (x,) in await self._fetch("SELECT data FROM parti_release ORDER BY started")]
 
     async def _begin(self) -> None:
         # Without statistics, as after a restore, the planner would sort for each page.

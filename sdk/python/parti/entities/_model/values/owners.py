@@ -80,6 +80,13 @@ class Owners:
                 return cls, *lost
         return None
 
+    def are_unset(self, has_default: HasDefault) -> bool:
+        """Return whether there are unknown fields, and all of them have their defaults."""
+        found = self._unknown.items()
+        return bool(found) and not any(
+            unknown.set_field(type(self._before[at]), has_default) for at, unknown in found
+        )
+
     def among(self, value: Any) -> list[Any]:
         """Return the objects within a value that have unknown fields."""
         return [one for one in objects_in(value) if id(one) in self._unknown]
