@@ -8,6 +8,7 @@ import pytest
 
 import parti
 from parti.entities.testing import check_shapes
+from tests.parti.entities.versions.series import imported
 from tests.parti.entities.versions.two_sources import both
 
 CLASSES = """
@@ -143,3 +144,14 @@ def test_the_messages_of_an_agent_library_take_few_lines(release, file):
     check_shapes(file, account, record=True)
     check_shapes(file, account)
     assert 10 < len(file.read_text().splitlines()) < 150
+
+
+def test_a_subclass_that_depends_on_an_import_is_named_with_its_module(release, file):
+    source = "@dataclass\nclass Event:\n    id: str\nclass Account:\n    events: list[Event] = []"
+    check_shapes(file, account := release(source), record=True)
+    web = imported("shop_web", "import shop\nclass Usage(shop.Event): ...")
+    with pytest.raises(TypeError, match=r"Usage in the module shop_web: .* import shop_web here"):
+        check_shapes(file, account)
+    check_shapes(file, account, record=True)
+    with pytest.raises(TypeError, match=rf"{web.Usage.__name__} is gone, unless its module"):
+        check_shapes(file, release(source))

@@ -21,6 +21,11 @@ _FUNCTIONS: Final = "parti.converts"  # the entry of a shape whose members are w
 
 
 def shape_of(kind: Kind) -> Shape:
+    """Return the shape of the results and the functions of one version."""
+    return described(kind).shape
+
+
+def described(kind: Kind) -> Described:
     """Describe the results and the functions of one version."""
     methods = dict(kind.described_methods())
     results = {name: kind.step.results.of(name) if kind.step else Result() for name in methods}
@@ -29,7 +34,8 @@ def shape_of(kind: Kind) -> Shape:
         for name, x in methods.items()
         if not results[name].is_kept
     }
-    shape = Described(declared, kind.modules).shape
+    found = Described(declared, kind.modules)
+    shape = found.shape
     for name, result in results.items():
         if result.is_kept:  # that version describes its classes
             shape[f"{name}()"] = Definition("result of the previous version", {})
@@ -38,7 +44,7 @@ def shape_of(kind: Kind) -> Shape:
             shape[f"{name}()"] = shape[f"{name}()"]._replace(form=form)
     if kind.step and (functions := kind.step.functions()):
         shape[_FUNCTIONS] = Definition("functions", dict.fromkeys(functions, Member("")))
-    return shape
+    return found
 
 
 def problems(recorded: Recorded, kinds: Sequence[Kind], accepted: Accepted) -> list[str]:

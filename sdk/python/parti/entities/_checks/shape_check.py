@@ -1,7 +1,8 @@
 """Compares entity classes with the file of their recorded shapes, for a test and for `check`."""
 
+import copy
 import functools
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from parti.entities._checks import outdated_shapes, release_check
@@ -10,7 +11,7 @@ from parti.entities._model.kinds import Kind, kind_for
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.versions.described import Described
 from parti.entities._model.versions.recorded import Recorded
-from parti.entities._model.versions.shapes import Shape
+from parti.entities._model.versions.shapes import STATE, Shape
 
 
 def check_shapes(
@@ -47,12 +48,10 @@ def check_shapes(
         raise TypeError("\n".join(["values could be misread:", *problems]))
     for warning in (x for one in served for x in release_check.undecodable_results(recorded, one)):
         warn_once(warning)
+    before = copy.deepcopy(recorded)
     unrecorded = _add(recorded, served, completes=record)
     if unrecorded and not record:
-        what = f"the current shape of {unrecorded[0]}, which is safe"
-        text = f"lacks {what}" if recorded.path.exists() else "does not exist"
-        remedy = "run this check once with record=True, and commit the file"
-        raise TypeError(f"{recorded.path.absolute()} {text}: {remedy}")
+        raise TypeError(_unrecorded(before, next(x for x in served if x.name == unrecorded[0])))
     if unrecorded or (outdated and record):
         recorded.write()
     elif outdated:
@@ -70,6 +69,45 @@ def compare(recorded: Recorded, kinds: Iterable[Kind]) -> tuple[list[str], list[
     recorded.outdated = {x.name for x in served if _refresh(recorded, x)}
     problems = _saved_problems(recorded, served) or release_check.problems(recorded, served, {})
     return problems, sorted({*_add(recorded, served, completes=False), *recorded.outdated})
+
+
+def _unrecorded(recorded: Recorded, kind: Kind) -> str:
+    """Return the error for a safe change that the file lacks, with the names of what differs.
+
+    A subclass counts once its module is imported, which the program that records may not do.
+    """
+    path, remedy = recorded.path.absolute(), "run this check once with record=True"
+    if not path.exists():
+        return f"{path} does not exist: {remedy}, and commit the file"
+    differing, modules = [], set()
+    for name, cls, is_new_subclass in _differences(recorded, kind):
+        if cls is None:
+            differing.append(f"the fields of {kind.name}" if name == STATE else name)
+        else:
+            differing.append(f"{name} in the module {cls.__module__}")
+            if is_new_subclass:
+                modules.add(cls.__module__)
+    what = f", and differs in {', '.join(dict.fromkeys(differing))}" if differing else ""
+    if modules:
+        names = ", ".join(sorted(modules))
+        remedy = f"a subclass counts only once it is imported, so import {names} here, {remedy}"
+    text = f"lacks the current shape of {kind.name}, which is safe{what}"
+    return f"{path} {text}: {remedy}, and commit the file"
+
+
+def _differences(recorded: Recorded, kind: Kind) -> Iterator[tuple[str, type | None, bool]]:
+    """Yield each name whose definition is not recorded, its class, and if it is a new subclass."""
+    for one in kind.history:
+        saved = recorded.kinds.get(kind.name, {}).get(one.version, [])
+        unsaved = recorded.unsaved.get(kind.name, {}).get(one.version)
+        for shapes, now in (
+            (saved, _described(one)),
+            ([unsaved] if unsaved else [], release_check.described(one)),
+        ):
+            if shapes and now.shape not in shapes:
+                for name, definition in now.shape.items():
+                    if definition != (before := shapes[-1].get(name)):
+                        yield name, now.classes.get(name), not before and bool(definition.bases)
 
 
 def _refresh(recorded: Recorded, kind: Kind) -> bool:

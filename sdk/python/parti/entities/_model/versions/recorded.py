@@ -21,6 +21,7 @@ from parti.entities._model.versions.shapes import Choice, Definition, Shape, nam
 Versions = dict[int, list[Shape]]
 _File = dict[str, dict[int, list[dict[str, Definition | None]]]]
 _UNSAVED: Final = ": results and functions"  # follows the name of the kind
+_NOT_IMPORTED: Final = ", unless its module is only not imported: then import it here"
 
 
 class Recorded:
@@ -65,9 +66,14 @@ class Recorded:
                     changes += _reused_names(now[previous].shape, shape, now[version].shape)
                 for change in changes:
                     cause = now[version].live_import(change.owner, latest) if where else ""
+                    if change.owner not in now[version].shape and change.needs_function:
+                        cause = _NOT_IMPORTED  # it is a subclass of a class that remains
                     yield change.describe(kind) + where + cause
-        if kind in self.outdated:
-            return
+        if kind not in self.outdated:
+            yield from self._lookalikes(latest)
+
+    @staticmethod
+    def _lookalikes(latest: Described) -> Iterator[str]:
         for one, other in lookalikes(latest.shape):
             if all(latest.modules.is_library(latest.classes[x].__module__) for x in (one, other)):
                 continue  # the application cannot add tags to these
