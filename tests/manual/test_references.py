@@ -31,6 +31,7 @@ from tools import render_docs
 
 PACKAGES = {path.name for folder in SOURCE_FOLDERS for path in (ROOT / folder).iterdir()}
 TABLES = {f"parti_{name}" for name in ("call", "due", "entity", "receipt", "release", "serial")}
+TABLES |= {"parti_query_fields"}
 METRICS = {one.name for one in CATALOG} | {one.name for one in Metrics().catalog}
 METRICS |= {name for name, _, _ in HOST_METRICS}
 

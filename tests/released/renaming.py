@@ -27,7 +27,7 @@ async def starts(url: str, fields: str, sets: str | None = None, version: int = 
             if sets is not None:
                 await box.entity(cls, "k").touch()
     except TypeError as error:
-        if "drops the field" not in str(error):
+        if "read as defaults" not in str(error):
             raise
         return False
     return True

@@ -228,6 +228,23 @@ async def test_a_release_returns_only_if_it_has_saved_its_own_names(database, ha
     assert bool(await database.refusal(first)) != has_saved
 
 
+async def test_a_replaced_name_that_was_set_after_a_rollback_counts_again(database):
+    first, second = numbers("a"), numbers("b")
+    for one in (first, second, first):
+        assert not await database.refusal(one)
+        await database.save(one)
+    await database.save(first, a=1)
+    assert "has a value in `a`" in await database.refusal(second)
+
+
+async def test_a_rolled_back_release_and_its_hotfix_return_without_a_search(database, monkeypatch):
+    first, feature, hotfix = numbers("a"), numbers("ab"), numbers("ac")
+    monkeypatch.setattr(database.store, "keys", None)
+    for one in (first, feature, first, hotfix, feature, hotfix, feature):
+        assert not await database.refusal(one)
+        await database.save(one, **{max(one.__annotations__): 1})
+
+
 @pytest.mark.parametrize("limit", ["SEARCHED_ROWS_MAX", "SEARCHED_BYTES_MAX"])
 async def test_a_search_that_reaches_its_limit_refuses(database, monkeypatch, limit):
     monkeypatch.setattr(limits, "SEARCHED_PAGE_ROWS", 2)

@@ -236,6 +236,7 @@ async def test_names_and_keys_stay_text(url, store, name):
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
+        ("K t a=b,:text", "empty field"),
         ("K t a:int", "'a:int'"),
         ("K t a:text,b:text", "spaces"),
         ("K t Key:text", "other_name=Key:text"),

@@ -51,7 +51,8 @@ def table(
     """Create the SQL table NAME with fields of all entities of KIND, which turns keep current.
 
     STORE is the database's URL. A TYPE is text, number, time, date or bool, as in owed:number. To
-    give a column another name than its field, write due=dueAt:time.
+    give a column another name than its field, write due=dueAt:time. Before you rename a field,
+    give its new and its old name: due=dueAt,due:time.
     """
     if replace and drop:
         raise click.UsageError("give --replace or --drop, not both")
@@ -105,7 +106,13 @@ def export(store: str, kind: str, module: str | None, *, logs: bool) -> None:
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help="The file of `check_shapes`. Without it, a renamed attribute may pass.",
 )
-def check(module: str, store: str, shapes: Path | None) -> None:
+@click.option(
+    "--dropped",
+    multiple=True,
+    metavar="CLASS.FIELD",
+    help="A removed field whose values a conversion is meant to discard. May be repeated.",
+)
+def check(module: str, store: str, shapes: Path | None, dropped: tuple[str, ...]) -> None:
     """Read all saved data at the URL STORE with the entity classes of MODULE, and write nothing.
 
     Lists what fails, changes, is ambiguous or is not read. Exits with 1 if something fails, and
@@ -113,7 +120,7 @@ def check(module: str, store: str, shapes: Path | None) -> None:
     """
     logging.getLogger("parti.entities").setLevel(logging.ERROR)  # the findings say the same
     try:
-        run = asyncio.run(_check(_imported(module), store, shapes))
+        run = asyncio.run(_check(_imported(module), store, shapes, dropped))
     except Exception as error:  # noqa: BLE001 - importing the module may raise anything
         click.echo(f"Error: {type(error).__name__}: {error}", err=True)
         sys.exit(2)
@@ -141,8 +148,10 @@ def _kind_in(module: str, name: str) -> Kind:
     return kinds[name]
 
 
-async def _check(module: ModuleType, url: str, shapes: Path | None) -> DryRun:
-    run = DryRun(module, on_progress=lambda text: click.echo(text, err=True))
+async def _check(
+    module: ModuleType, url: str, shapes: Path | None, dropped: tuple[str, ...]
+) -> DryRun:
+    run = DryRun(module, _note, dropped)
     if shapes is not None:
         run.compare_shapes(shapes)
     async with contextlib.aclosing(await open_scan(url)) as scan:

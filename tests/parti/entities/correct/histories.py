@@ -93,6 +93,8 @@ class History:
             release = self.with_new_field(cls, self.served.fields[cls][name])
             del release.fields[cls][name]
             await self.deploy(release, f"correct {name}")
+            # Once the corrected name is set, a return to the typo would rename a saved field.
+            self.releases = [x for x in self.releases if name not in x.fields[cls]]
 
     async def roll_back(self):
         await self.deploy(self.random.choice(self.releases), "roll back")

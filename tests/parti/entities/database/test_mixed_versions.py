@@ -15,7 +15,8 @@ from parti.entities.__main__ import main
 from parti.entities._export import export_kind
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.wire import pack
-from parti.entities.stores._scan import QueryTable, open_scan
+from parti.entities.stores import QueryTable
+from parti.entities.stores._scan import open_scan
 from parti.entities.testing import Sandbox
 from tests.parti.entities.database import fleet, fleet_v1
 from tests.parti.entities.database.fleet import MILE
@@ -24,11 +25,13 @@ from tests.parti.entities.databases import on_both
 from tests.parti.entities.table_helpers import command, save
 from tests.parti.entities.tapped import select
 from tests.parti_host.inspection_helpers import run
+from tests.released import renaming
 from tests.released.programs import released
 
 on_sqlite = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 CONVERT = "`parti entities convert Vehicle`"
 TABLE = ("Vehicle", "vehicles", "depot:text", "odometer:number")
+RENAMED = ("Vehicle", "vehicles", "depot=site,depot:text", "odometer:number")
 
 
 @pytest.fixture(autouse=True)
@@ -67,8 +70,15 @@ async def test_each_reader_names_the_way_to_one_version_until_it_is_taken(url):
         assert "mixed: Vehicle is saved as version 1 (3 rows)" in before
         assert "Vehicle.odometer, which" not in before
 
+        with pytest.raises(TypeError, match=r"`depot` of Vehicle.*table STORE Vehicle vehicles"):
+            await box.restart(fleet.Vehicle)
+        readers[1] = ("table", url, *RENAMED, "--replace")
+        assert "depot: 3 set" in await printed(*readers[1])
+        assert "table:" not in await printed(*readers[0])
         await box.restart(fleet.Vehicle)
         await box.entity(fleet.Vehicle, "a").drive(1)
+        assert await select(url, "SELECT depot FROM vehicles") == [("north",)] * 3
+        assert "is unchanged" in await printed(*readers[1][:-1])
         for reader in readers:
             assert "versions 1 (2 rows) and 2 (1 row)" in (text := await printed(*reader))
             assert CONVERT in text
@@ -85,14 +95,39 @@ async def test_each_reader_names_the_way_to_one_version_until_it_is_taken(url):
         assert (await run(box, "log", "Vehicle", "b", "trips")).stderr == ""
 
 
+@pytest.mark.slow
+@on_sqlite
+async def test_a_rollback_starts_although_a_table_shows_the_added_field(url):
+    assert await renaming.starts(url, "a", "a")
+    assert await renaming.starts(url, "ab", "b")
+    await command("table", url, "Account", "accounts", "b:number")
+    with pytest.raises(TypeError, match="query table accounts"):
+        await renaming.starts(url, "", "")
+    assert await renaming.starts(url, "a", "a")
+    assert await select(url, "SELECT b FROM accounts") == [(1,)]
+
+
+@on_both
+@pytest.mark.process
+@pytest.mark.external
+async def test_a_worker_of_the_last_release_keeps_a_column_with_two_fields(url):
+    await command("table", url, *RENAMED)
+    program = released().with_sdk(f"{fleet.__name__}_worker", url, "1", "a", "b")
+    assert await (await asyncio.create_subprocess_exec(*program)).wait() == 0
+    await drive(url, 2, "a")
+    rows = await select(url, "SELECT version, depot FROM vehicles ORDER BY key")
+    assert rows == [(2, "north"), (1, "north")]
+
+
 @on_both
 async def test_query_tables_are_found_whatever_their_names(url, store):
     names = ["x\"'); --$$\\{0}%s? é", "a', E'b", "]", "\\\\''"]
     await store.keys("K")
     for name in names:
-        await command("table", url, name, name, f"{name}:text", "other=n:date")
+        await command("table", url, name, name, f"{name}:text", "other=m,n:date", "o:bool")
     scan = await open_scan(url)
-    assert await scan.query_tables() == sorted(QueryTable(x, x, [x, "n"]) for x in names)
+    expected = sorted(QueryTable(x, x, [(x,), ("m", "n"), ("o",)]) for x in names)
+    assert await scan.query_tables() == await store.query_tables() == expected
     await scan.aclose()
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import sys
 from contextlib import aclosing
 
@@ -144,3 +145,72 @@ class Account:
     for name in ("costs", "tolls"):
         assert having(lines, "changes", name, "removed: [47, 11] -> nothing", "3 of them", "'c'")
     assert having(lines, "changes", "costs is removed where it is empty", "2 of them")
+
+
+RENAMES = both("""
+@dataclass
+class Line:
+    <cents~amount>: int = 0
+@dataclass
+class Entry:
+    <text~note>: str = ""
+@dataclass
+class Order:
+    <count~units>: int = 0
+class Account:
+    <credit~balance>: int = 0
+    <is_open~is_closed>: bool = True
+    <unused: int = 5~created: float = parti.field(__import__("random").random)>
+    lines: list[Line] = []
+    history: parti.Log[Entry]
+    async def add(self, order: Order) -> None: ...
+""")
+ASSIGNMENTS = {
+    "Account.credit": "new.balance = old.credit",
+    "Account.is_open": "new.is_closed = not old.is_open",
+    "Line.cents": "new.amount = old.cents // 100",
+    "Entry.text": "new.note = old.text",
+    "Order.count": "new.units = old.count",
+}
+
+
+@pytest.fixture
+async def omitted(release, tmp_path):
+    """Return a function that checks a release, and returns the fields that fail."""
+    url = f"sqlite:///{tmp_path}/shop.db"
+    async with Sandbox(old := release(RENAMES[0]), store=url) as box:
+        for key, cents in (("a", 5), ("b", 500)):
+            await box.entity(old, key).run(
+                f"self.credit, self.is_open, self.lines = {cents}, False, [Line({cents})]\n"
+                "self.history.append(Entry('x')); self.remind(Account.add, Order(2), after=60)"
+            )
+
+    async def check(*source, dropped=(), **options):
+        release(*source, **options)
+        run = DryRun(sys.modules["shop"], len, dropped)
+        async with aclosing(await open_scan(url)) as scan:
+            await run.read_all(scan)
+        return {line.split()[1] for line in having([*run.report()], "fails")}
+
+    return check
+
+
+@pytest.mark.slow
+async def test_a_function_that_omits_a_removed_field_fails_unless_that_is_dropped(omitted):
+    for forgotten in ("", *ASSIGNMENTS):
+        functions = ""
+        for cls in ("Account", "Line", "Entry", "Order"):
+            body = [y for x, y in ASSIGNMENTS.items() if x.startswith(cls) and x != forgotten]
+            head = f"@parti.converts(Account)\ndef of_{cls}(old: v1.{cls}, new: {cls}):"
+            functions += f"{head} {'; '.join(body) or 'pass'}\n"
+        check = functools.partial(omitted, RENAMES[1], functions, previous=RENAMES[0])
+        assert await check() == {forgotten} - {""}
+        assert await check(dropped=[forgotten]) == set()
+
+
+@pytest.mark.slow
+async def test_upgrade_fails_for_a_removed_field_that_it_leaves_alone(omitted):
+    source = RENAMES[0].replace("credit", "balance") + "    version = 2\n"
+    hook = "    upgrade = classmethod(lambda _, raw, __: raw | {'%s': raw['credit']})"
+    assert await omitted(source + hook % "blance") == {"Account.credit"}
+    assert await omitted(source + hook % "balance") == set()

@@ -10,7 +10,7 @@ import re
 import time
 import traceback
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
@@ -20,6 +20,7 @@ import msgspec
 from parti.entities._checks import differences, shape_check
 from parti.entities._checks.differences import Difference, Differences
 from parti.entities._checks.module_kinds import ModuleKinds
+from parti.entities._checks.omissions import Omissions
 from parti.entities._limits import VERSION_MAX
 from parti.entities._model.kinds import Kind
 from parti.entities._model.logs import Bounds, Entry
@@ -41,8 +42,8 @@ from parti.entities._runtime.logs import (
 )
 from parti.entities._runtime.newer_fields import DeclaredFields
 from parti.entities._runtime.scanned_logs import ScannedLogs
-from parti.entities.stores import Due, Saved
-from parti.entities.stores._scan import QueryTable, Scan, described_versions
+from parti.entities.stores import Due, QueryTable, Saved
+from parti.entities.stores._scan import Scan, described_versions
 
 FAILS: Final = "fails"
 _AMBIGUOUS: Final = "ambiguous"
@@ -60,7 +61,10 @@ _VARYING: Final = re.compile(r"\d+|'[^']*'")  # positions and values, which diff
 class DryRun:
     """One check of a database against the entity classes that a module defines or imports."""
 
-    def __init__(self, module: ModuleType, on_progress: Callable[[str], None]) -> None:
+    def __init__(
+        self, module: ModuleType, on_progress: Callable[[str], None], dropped: Collection[str] = ()
+    ) -> None:
+        self._omissions = Omissions(dropped)
         self._kinds = ModuleKinds(module)
         self._on_progress = on_progress
         self._progress_at = time.monotonic() + _PROGRESS_EVERY_S
@@ -101,6 +105,12 @@ class DryRun:
         async for row in scan.due():
             self._count("reminders and tells")
             self._due(row)
+        for title, rows, example in self._omissions.found():
+            text = (
+                f"{title} is removed, and its saved value has no effect on the converted one: "
+                f"convert it, or pass --dropped {title}"
+            )
+            self._counts[FAILS][text], self._examples[FAILS, text] = rows, (text, example, 0)
 
     def has(self, verdict: str) -> bool:
         """Return whether there is a finding with this verdict."""
@@ -121,7 +131,8 @@ class DryRun:
     ) -> None:
         """Note what query tables and exports, which convert nothing, will show of a kind."""
         for table in tables:
-            for field in dict.fromkeys(x for x in table.fields if x not in kind.fields):
+            lacking = (x[0] for x in table.columns if kind.fields.keys().isdisjoint(x))
+            for field in dict.fromkeys(lacking):
                 text = f"the query table {table.name} shows {kind.name}.{field}"
                 self._note(_TABLE, f"{text}, which is no field of the class: replace the table", "")
         if min(versions, default=kind.version) < kind.version and (tables or len(versions) > 1):
@@ -184,6 +195,10 @@ class DryRun:
             self._converted_classes(kind.name, values, converted, name)
             values = converted
         self._fields(kind, reader, before, values, name, converted=saved.version < kind.version)
+        if saved.version < kind.version:
+            self._omissions.examine(
+                kind.name, name, lambda: msgspec.Raw(kind.restored(saved.version, data, key)[0])
+            )
 
     def _keys(self, name: str, text: str, *, hides_rows: bool) -> None:
         self._note(_AMBIGUOUS if hides_rows else _CHANGES, text, "" if hides_rows else name)
@@ -226,6 +241,8 @@ class DryRun:
                 text = f"an entry of {field.title} was saved as version {entry.version}"
                 raise TypeError(f"{text}, and the class has version {kind.version}")
             value, saved = field.decode(entry), SavedFields(entry.data)
+            if converted and kind.step:
+                self._omissions.examine(kind.name, name, lambda: field.decode(entry))
             if saved.is_json:
                 return
             with _reader(kind, lambda one: entry.version < one.version) as reader:
@@ -270,7 +287,8 @@ class DryRun:
                         Differences(codec.title, value, converted=False).since(forms.plain), name
                     )
         if reader is not kind:
-            title = f"a call of {method.title}"
+            title, new = f"a call of {method.title}", kind.methods[plan.name]
+            self._omissions.examine(kind.name, name, lambda: new.read(plan, msgpack=True))
             self._converted_classes(title, read, arguments, name)
             before, after = ([*x, *y.values()] for x, y in (method.with_defaults(*read), arguments))
             with contextlib.suppress(TypeError):  # a default need not be a value that can be saved

@@ -26,7 +26,7 @@ from parti.entities._model.values.owners import Owners
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.versions.conversion import Conversion, check_assigned
 from parti.entities._model.versions.described import Described, own_name
-from parti.entities._model.versions.functions import Function
+from parti.entities._model.versions.functions import Function, Inspected, inspect_old
 from parti.entities._model.versions.modules import Modules
 from parti.entities._model.versions.results import Results, Returned
 from parti.entities._model.versions.shapes import STATE, Choice
@@ -142,6 +142,7 @@ class Step:
             if given.pop(name, None):
                 text = "would come from a default or from `upgrade`: give the log another name"
                 raise TypeError(f"the items of the log {new.name}.{name} {text}")
+        inspect_old(self.conversion, Inspected(new, given))
         defaults = new.state.defaults()
         default = {**defaults, "key": key}.get
         draft = self.conversion.draft(
@@ -164,6 +165,7 @@ class Step:
             value = old.decode(entry)
         if entry.version == self._old.version and not saved.is_json:
             self._check_read(old.value_codec, saved.forms[field.name], value)
+        inspect_old(self.conversion, value)
         if field.name in self._by_name:
             value = self.conversion.run(self._by_name[field.name], value)
         value = self.conversion.convert(value, copies=False)
@@ -250,6 +252,7 @@ class Step:
                 old.forms_in(call), [*args, *kwargs.values()], strict=True
             ):
                 self._check_read(codec, forms, value)
+        inspect_old(self.conversion, [args, kwargs])
         args, kwargs = old.with_defaults(args, kwargs)
         if function := self._by_name.get(method.name):
             result = self.conversion.run(function, *args, **kwargs)

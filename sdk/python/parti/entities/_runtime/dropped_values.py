@@ -41,7 +41,7 @@ class Search:
         self._kind = kind
         self._places = places
         self._change = change
-        self._wanted = change.dropped | (change.added if change.has_served else set())
+        self._wanted = change.dropped | (change.added if change.may_be_rollback else set())
         self._nested = {name for place, name in self._wanted if place}
         # JSON may escape any other name.
         is_literal = all(name.isascii() and name.isidentifier() for _, name in self._wanted)
@@ -75,7 +75,7 @@ class Search:
         return "" if self._is_rollback else self._reason
 
     def _is_decided(self) -> bool:
-        return self._is_rollback if self._change.has_served else bool(self._reason)
+        return self._is_rollback if self._change.may_be_rollback else bool(self._reason)
 
     async def _keys(self, after: str) -> list[str]:
         query = self._common.database.keys

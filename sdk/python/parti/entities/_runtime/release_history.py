@@ -36,6 +36,7 @@ class Release(msgspec.Struct):
     defaults: dict[str, dict[str, dict[str, str]]] = {}  # their digests, by kind, place and name
     # By kind and place, the fields whose default may differ from one object to the next.
     computed: dict[str, dict[str, list[str]]] = {}
+    replaced: dict[str, list[Name]] = {}  # by kind: what it has dropped, because that had no values
 
 
 @dataclass
@@ -46,7 +47,7 @@ class Change:
     added: set[Name] = field(default_factory=set)
     defaults: dict[Name, str] = field(default_factory=dict)  # the digests for dropped names
     names_ever: dict[str, set[str]] = field(default_factory=lambda: defaultdict(set))  # by place
-    has_served: bool = False  # an earlier release had the same version and names
+    may_be_rollback: bool = False  # it brings replaced names back, or a release of 0.15 may have
 
 
 _encode: Final = msgspec.json.Encoder(order="sorted").encode
@@ -86,7 +87,9 @@ class History:
                 for name, digest in digests.items():
                     if _digests((x for _, x in same), kind, (place, name)) - {digest}:
                         digests[name] = ""
-        return _encode(msgspec.structs.replace(own, serial=serial, defaults=defaults))
+        replaced = {kind: x for _, one in same for kind, x in one.replaced.items()} or own.replaced
+        row = msgspec.structs.replace(own, serial=serial, defaults=defaults, replaced=replaced)
+        return _encode(row)
 
     def highest_version(self, kind: str) -> int:
         """Return the highest recorded version of a kind, or 0."""
@@ -103,23 +106,24 @@ class History:
         """Return what may be renamed in a kind.
 
         A version without a conversion reads the data of the one before it, so both are compared.
-        If another release has already started with such a change, its dropped names are settled.
+        A release that has served before is compared only where one name has replaced another.
         """
         records = [x for x in self._records(kind) if x.version <= own.version]
         lowest = max((x.version for x in (own, *records) if x.upgrades), default=1)
-        change = Change(has_served=any(_is_same(own, x) for x in records))
+        has_served = any(_is_same(own, x) for x in records)
+        replaced = {name for x in self.recorded for name in x.replaced.get(kind, ())}
+        change = Change()
         for release in self._standing:
             one = release.kinds.get(kind)
             if one and lowest <= one.version <= own.version and (added := _only_in(own, one)):
-                dropped = {x for x in _only_in(one, own) if x[1] not in places[x[0]].aliases}
-                for later in self._started_after(release, kind):
-                    if not dropped:
-                        break
-                    if one.version <= later.version <= own.version and _only_in(later, one):
-                        dropped -= _only_in(one, later)
+                unsettled = self._unsettled(release, kind, own)
+                dropped = {x for x in unsettled if x[1] not in places[x[0]].aliases}
+                if has_served and not (added & replaced or release.serial is None):
+                    dropped &= replaced
                 if dropped:
                     change.dropped |= dropped
                     change.added |= added
+        change.may_be_rollback = has_served and not change.dropped & replaced
         for place, names in (pair for x in (own, *records) for pair in x.fields.items()):
             change.names_ever[place].update(names)
         for name in change.dropped:
@@ -127,16 +131,29 @@ class History:
                 change.defaults[name] = digests.pop()
         return change
 
+    def removed_fields(self, kind: str, own: KindRecord) -> set[str]:
+        """Return the kind's own fields that its last release had, unless this one is a rollback."""
+        records = [*self._records(kind)]
+        if not records or (
+            own.version <= records[-1].version and any(_is_same(own, x) for x in records)
+        ):
+            return set()
+        return {name for place, name in _only_in(records[-1], own) if not place}
+
     def _records(self, kind: str) -> Iterator[KindRecord]:
         return (x.kinds[kind] for x in self.recorded if kind in x.kinds)
 
-    def _started_after(self, release: Release, kind: str) -> Iterator[KindRecord]:
-        """Yield the later records of a kind, the last one first."""
-        for one in reversed(self.recorded):
-            if one is release:
-                return
-            if kind in one.kinds:
-                yield one.kinds[kind]
+    def _unsettled(self, release: Release, kind: str, own: KindRecord) -> set[Name]:
+        """Return the dropped names, without those that a later release has already replaced."""
+        one = release.kinds[kind]
+        dropped = _only_in(one, own)
+        for other in reversed(self.recorded):
+            if other is release or not dropped:
+                break
+            later = other.kinds.get(kind)
+            if later and one.version <= later.version <= own.version and _only_in(later, one):
+                dropped -= _only_in(one, later)
+        return dropped
 
 
 def digest_of(plain: Any) -> str:

@@ -22,6 +22,7 @@ from parti.entities._runtime.release_history import (
     Release,
     digest_of,
 )
+from parti.entities.stores import QueryTable
 
 _START_OVER: Final = "In development, `parti entities reset STORE` deletes all saved entities"
 
@@ -57,13 +58,15 @@ class Releases:
         saved = await common.ask(common.database.kinds())
         gone, new = history.renamed_kinds(self._own, saved)
         found = [_renamed_kind(gone, new)] if gone and new else []
-        for name in sorted(self._kinds.keys() & {*saved}):
-            found += await self._renamed_fields(history, self._kinds[name])
+        for name, kind in sorted(self._kinds.items()):
+            found += await self._renamed_fields(history, kind, is_saved=name in saved)
             # A version that has run must stay as it is: a new function could convert data twice.
-            if version := history.highest_version(name):
-                found += self._kinds[name].missing_functions(version)
+            if name in saved and (version := history.highest_version(name)):
+                found += kind.missing_functions(version)
         if found:
             raise RenamedError(f"{'; '.join(dict.fromkeys(found))}. {_START_OVER}")
+        if found := await self._blanked_columns(history):
+            raise RenamedError("; ".join(dict.fromkeys(found)))
 
     async def record(self) -> None:
         """Add the release unless that is done. Call it only for the cluster's own database."""
@@ -74,11 +77,41 @@ class Releases:
                 await common.ask(common.database.add_release(history.row_for(self._own)))
                 self._is_recorded = True
 
-    async def _renamed_fields(self, history: History, kind: ServedKind) -> list[str]:
+    async def _renamed_fields(
+        self, history: History, kind: ServedKind, *, is_saved: bool
+    ) -> list[str]:
         places = self._places[kind.name]
         change = history.change(kind.name, self._own.kinds[kind.name], places)
-        why = change.dropped and await Search(self._common, kind, places, change).objection()
-        return [_renamed_field(kind.name, change, why)] if why else []
+        if not change.dropped:
+            return []
+        if is_saved and (why := await Search(self._common, kind, places, change).objection()):
+            return [_renamed_field(kind.name, change, why)]
+        if not change.may_be_rollback:
+            self._own.replaced[kind.name] = sorted(change.dropped)
+        return []
+
+    async def _blanked_columns(self, history: History) -> list[str]:
+        """Return an error for each column of a query table that would lose its last field."""
+        kinds = self._own.kinds
+        removed = {name: history.removed_fields(name, kind) for name, kind in kinds.items()}
+        if not any(removed.values()):
+            return []
+        return [
+            _blanked_column(table, min(gone))
+            for table in await self._common.ask(self._common.database.query_tables())
+            for fields in table.columns
+            if (gone := removed.get(table.kind, set()).intersection(fields))
+            and self._places[table.kind][""].names.isdisjoint(fields)
+        ]
+
+
+def _blanked_column(table: QueryTable, field: str) -> str:
+    return (
+        f"this release drops the field `{field}` of {table.kind}, which the query table "
+        f"{table.name} shows: first run `python -m parti.entities table STORE {table.kind} "
+        f"{table.name} COLUMNS --replace`, without that column or with the field's new and old "
+        f"name, as in COLUMN=NEW,{field}:TYPE"
+    )
 
 
 def _renamed_field(kind: str, change: Change, why: str) -> str:

@@ -5,18 +5,10 @@ import secrets
 from collections.abc import Sequence
 from typing import Final, NamedTuple, Protocol
 
-from parti.entities.stores._columns import DRAFT_PREFIX, ID_PREFIX, TYPES, Copied
+from parti.entities.stores._columns import DRAFT_PREFIX, ID_PREFIX, TYPES, Column, Copied
 
 NAME_BYTES_MAX: Final = 63  # PostgreSQL would silently shorten a longer name
 PAGE_ROWS: Final = 250  # turns can wait for one page of a fill
-
-
-class Column(NamedTuple):
-    """A column, with the saved field that it shows."""
-
-    name: str
-    field: str
-    type: str
 
 
 class Table(NamedTuple):
@@ -104,7 +96,7 @@ class Database(Protocol):
 
 
 def define(kind: str, name: str, columns: Sequence[str]) -> Table:
-    """Return a table with columns such as `owed:number` or `due=dueAt:time`; raise ValueError."""
+    """Return a table with columns such as `owed:number` or `due=at,due:time`; raise ValueError."""
     if name.lower().startswith(("parti_", "sqlite_")):
         raise ValueError(f"the name {name!r} is reserved: choose one with another beginning")
     if ":" in name:
@@ -114,7 +106,7 @@ def define(kind: str, name: str, columns: Sequence[str]) -> Table:
     parsed, taken = [*map(_column, columns)], {"key", "version"}
     for column in parsed:
         if column.name.lower() in taken:
-            example = f"other_name={column.field}:{column.type}"
+            example = f"other_name={','.join(column.fields)}:{column.type}"
             raise ValueError(f"the table already has a column {column.name!r}: write {example}")
         taken.add(column.name.lower())
     return Table(_checked(name), kind, parsed, ID_PREFIX + secrets.token_hex(8))
@@ -130,8 +122,11 @@ def _column(text: str) -> Column:
     if wanted.strip().lower() not in TYPES:
         text = f"the column {text!r} must be FIELD:TYPE, with one of the types {', '.join(TYPES)}"
         raise ValueError(f"{text}; separate columns with spaces")
-    name, _, field = names.partition("=")
-    return Column(_checked(name), field or name, wanted.strip().lower())
+    name, _, given = names.partition("=")
+    fields = tuple(field.strip() for field in given.split(",")) if given else (name,)
+    if given and not all(fields):
+        raise ValueError(f"the column {text!r} has an empty field: write NAME=NEW,OLD:TYPE")
+    return Column(_checked(name), fields, wanted.strip().lower())
 
 
 def _checked(name: str) -> str:

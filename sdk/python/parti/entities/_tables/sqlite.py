@@ -12,7 +12,7 @@ from parti.entities._tables.definition import PAGE_ROWS, Table
 from parti.entities.stores import Store
 from parti.entities.stores._columns import Copied, quoted
 from parti.entities.stores._pages import next_page
-from parti.entities.stores._sqlite_tables import TABLES, copy_rows
+from parti.entities.stores._sqlite_tables import TABLES, copy_rows, definitions
 from parti.entities.stores.sqlite import SqliteStore
 
 _TYPES: Final = {
@@ -26,6 +26,7 @@ _EVENTS: Final = {"insert": "new", "update": "new", "delete": "old"}
 _SCHEMA: Final = (
     """CREATE TABLE IF NOT EXISTS parti_query_table (
         id TEXT PRIMARY KEY, kind TEXT NOT NULL, columns TEXT NOT NULL)""",
+    "CREATE TABLE IF NOT EXISTS parti_query_fields (id TEXT PRIMARY KEY, fields TEXT NOT NULL)",
     """CREATE TABLE IF NOT EXISTS parti_changed (
         kind TEXT, key TEXT, PRIMARY KEY (kind, key)) WITHOUT ROWID""",
 )
@@ -68,8 +69,7 @@ class SqliteTables:
         return any(await self._column(query, name))
 
     async def matches(self, table: Table) -> bool:
-        query = f"SELECT 1 FROM ({TABLES}) WHERE (tbl_name, kind, columns) = (?, ?, ?)"
-        is_same = any(await self._column(query, table.name, table.kind, json.dumps(table.columns)))
+        is_same = (table.name, table.kind, [*table.columns]) in await self._write(definitions)
         names = await self._column("SELECT name FROM pragma_table_info(?)", table.name)
         return is_same and {"key", "version", *(x.name for x in table.columns)} <= set(names)
 
@@ -89,7 +89,9 @@ class SqliteTables:
         if table.in_place:
             return
         declared = "".join(f", {quoted(x.name)} {_TYPES[x.type]}" for x in table.columns)
-        kind, columns = _literal(table.kind), _literal(json.dumps(table.columns))
+        kind = _literal(table.kind)
+        columns = _literal(json.dumps([(x.name, x.fields[-1], x.type) for x in table.columns]))
+        preferred = _literal(json.dumps({x.name: x.fields[:-1] for x in table.columns}))
         # The update changes nothing, but the store sees from the number of changes that it ran.
         triggers = (
             f"""CREATE TRIGGER {table.id}_{event} AFTER {event} ON parti_entity
@@ -102,6 +104,7 @@ class SqliteTables:
                 key TEXT NOT NULL PRIMARY KEY, version INTEGER NOT NULL{declared})""",
             f"CREATE TRIGGER {table.id} AFTER DELETE ON {table.draft} WHEN 0 BEGIN SELECT 1; END",
             f"INSERT INTO parti_query_table VALUES ('{table.id}', {kind}, {columns})",
+            f"INSERT INTO parti_query_fields VALUES ('{table.id}', {preferred})",
             *triggers,
         )
 
@@ -132,6 +135,7 @@ class SqliteTables:
             await self._script(
                 *(f"DROP TRIGGER IF EXISTS {quoted(f'{name}_{event}')}" for event in _EVENTS),
                 f"DELETE FROM parti_query_table WHERE id = {_literal(name)}",
+                f"DELETE FROM parti_query_fields WHERE id = {_literal(name)}",
             )
         return True
 

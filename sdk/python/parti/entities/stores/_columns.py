@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Sequence
 from datetime import UTC, date, datetime
 from decimal import Decimal
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 from msgspec import Raw
@@ -36,6 +36,14 @@ _NOT_TEXT: Final = re.compile(r"[\x00\ud800-\udfff]")
 _ERRORS: Final = (msgspec.DecodeError, ValueError, LookupError, OverflowError, RecursionError)
 
 
+class Column(NamedTuple):
+    """A column of a query table, which shows the first of its fields that a saved state has."""
+
+    name: str
+    fields: tuple[str, ...]
+    type: str
+
+
 class _Digits(str):
     """A JSON number as it was written."""
 
@@ -53,9 +61,9 @@ def quoted(name: str) -> str:
 
 
 def read_columns(
-    version: int, data: bytes, columns: Sequence[tuple[str, str]]
+    version: int, data: bytes, columns: Sequence[Column]
 ) -> list[tuple[object, Status]]:
-    """Return the value and status of each column of a row. A column is a field and a type."""
+    """Return the value and status of each column of a row."""
     try:
         if version > VERSION_MAX:  # an entity with logs
             data = msgspec.msgpack.decode(_msgpack_fields(data)["state"], type=bytes)
@@ -63,7 +71,15 @@ def read_columns(
         fields = _json_fields(data.decode()) if data[:1] == b"{" else _msgpack_fields(data)
     except _ERRORS:
         return [(None, "other")] * len(columns)
-    return [_read(fields[x], wanted) if x in fields else (None, "absent") for x, wanted in columns]
+    found: list[tuple[object, Status]] = []
+    for _, names, wanted in columns:
+        for name in names:
+            if name in fields:
+                found.append(_read(fields[name], wanted))
+                break
+        else:
+            found.append((None, "absent"))
+    return found
 
 
 def _read(saved: Any, wanted: str) -> tuple[object, Status]:

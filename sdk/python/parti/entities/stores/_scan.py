@@ -6,17 +6,16 @@ unless the caller asks for one.
 """
 
 import asyncio
-import json
 import re
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
-from parti.entities.stores._columns import DRAFT_PREFIX, ID_PREFIX
-from parti.entities.stores._interface import Due, Saved
+from parti.entities.stores._interface import Due, QueryTable, Saved
 from parti.entities.stores._pages import PAGE_BYTES, next_page, page_query
+from parti.entities.stores._postgres_tables import TABLES_QUERY, tables_in
 from parti.entities.stores._urls import split_url
 
 if TYPE_CHECKING:
@@ -43,26 +42,6 @@ SELECT * FROM unnest($2::text[]) WITH ORDINALITY AS wanted (key, n) LEFT JOIN LA
     SELECT version, data FROM parti_entity WHERE kind = $1 AND key = wanted.key LIMIT 1
 ) AS hit ON true
 """
-_SQLITE_HAS_TABLES: Final = "SELECT 1 FROM sqlite_master WHERE name = 'parti_query_table'"
-# In PostgreSQL, a query table's trigger has its kind, and the trigger's function has its fields.
-_POSTGRES_TABLES: Final = f"""
-SELECT relname, pg_get_triggerdef(t.oid), prosrc FROM pg_trigger t
-JOIN pg_proc p ON p.oid = tgfoid
-JOIN pg_constraint ON (conname, connamespace) = (tgname, pronamespace)
-JOIN pg_class c ON c.oid = conrelid
-WHERE tgrelid = 'parti_entity'::regclass AND starts_with(tgname, '{ID_PREFIX}')
-"""  # noqa: S608 - a constant
-_TRIGGER_KIND: Final = re.compile(r"WHEN \(\(new\.kind = '((?:[^']|'')*)'::text")
-_LITERAL: Final = re.compile(r"E'((?:[^']|'')*)'")
-_FUNCTION_FIELDS: Final = re.compile(rf"new\.data, ARRAY\[((?:{_LITERAL.pattern}(?:, )?)+)\]")
-
-
-class QueryTable(NamedTuple):
-    """A query table, with the saved fields that its columns show."""
-
-    name: str
-    kind: str
-    fields: list[str]
 
 
 class Scan(ABC):
@@ -109,12 +88,9 @@ class Scan(ABC):
                 yield Due(kind, key, name, at_ms, call, bucket, hash_high, hash_low)
             after = rows[-1][:3]
 
+    @abstractmethod
     async def query_tables(self) -> list[QueryTable]:
         """Return the query tables that are complete, in the order of their names."""
-        return sorted(x for x in await self._query_tables() if not x.name.startswith(DRAFT_PREFIX))
-
-    @abstractmethod
-    async def _query_tables(self) -> list[QueryTable]: ...
 
     @abstractmethod
     async def aclose(self) -> None:
@@ -181,14 +157,10 @@ class _Sqlite(Scan):
     async def aclose(self) -> None:
         self._database.close()
 
-    async def _query_tables(self) -> list[QueryTable]:
-        from parti.entities.stores._sqlite_tables import TABLES  # noqa: PLC0415 - optional
+    async def query_tables(self) -> list[QueryTable]:
+        from parti.entities.stores._sqlite_tables import query_tables  # noqa: PLC0415 - optional
 
-        rows = await self._fetch(TABLES) if await self._fetch(_SQLITE_HAS_TABLES) else []
-        return [
-            QueryTable(name, kind, [field for _, field, _ in json.loads(columns)])
-            for name, kind, columns in rows
-        ]
+        return query_tables(self._database)
 
     async def _fetch(self, query: str, *values: object) -> Sequence[Any]:
         return self._execute(query, values).fetchall()
@@ -222,17 +194,8 @@ class _Postgres(Scan):
         self._connection.terminate()
         await asyncio.sleep(0)  # the socket closes in the next loop iteration
 
-    async def _query_tables(self) -> list[QueryTable]:
-        tables = []
-        for name, trigger, function in await self._fetch(_POSTGRES_TABLES):
-            kind, array = _TRIGGER_KIND.search(trigger), _FUNCTION_FIELDS.search(function)
-            if kind is None or array is None:
-                raise ValueError(f"the trigger of the query table {name} was changed: replace it")
-            fields = [
-                x.replace("''", "'").replace("\\\\", "\\") for x in _LITERAL.findall(array[1])
-            ]
-            tables.append(QueryTable(name, kind[1].replace("''", "'"), fields))
-        return tables
+    async def query_tables(self) -> list[QueryTable]:
+        return tables_in(await self._fetch(TABLES_QUERY.format("'parti_entity'")))
 
     async def _fetch(self, query: str, *values: object) -> Sequence[Any]:
         connection = self._connection

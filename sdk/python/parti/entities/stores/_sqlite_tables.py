@@ -17,13 +17,14 @@ from itertools import batched
 from typing import Any, Final
 
 from parti.entities._limits import VERSION_MAX
-from parti.entities.stores._columns import Copied, quoted, read_columns
+from parti.entities.stores._columns import DRAFT_PREFIX, Column, Copied, quoted, read_columns
+from parti.entities.stores._interface import QueryTable
 from parti.entities.stores._pages import next_page
 
 _PAGE_ROWS: Final = 256
 _VARIABLES_MAX: Final = 32_766
 TABLES: Final = """
-SELECT tbl_name, kind, columns FROM sqlite_master JOIN parti_query_table ON id = name
+SELECT tbl_name, kind, columns, id FROM sqlite_master JOIN parti_query_table ON id = name
 """
 _CHANGED: Final = """
 SELECT key, version, data FROM parti_changed LEFT JOIN parti_entity USING (kind, key) WHERE kind = ?
@@ -32,36 +33,66 @@ SELECT key, version, data FROM parti_changed LEFT JOIN parti_entity USING (kind,
 
 def has_changes(database: sqlite3.Connection) -> bool:
     """Return whether entities have changed that the tables do not show yet."""
-    exists = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'parti_changed'").fetchall()
-    return bool(exists and database.execute("SELECT 1 FROM parti_changed LIMIT 1").fetchall())
+    query = "SELECT 1 FROM parti_changed LIMIT 1"
+    return _exists(database, "parti_changed") and bool(database.execute(query).fetchall())
+
+
+def definitions(database: sqlite3.Connection) -> list[tuple[str, str, list[Column]]]:
+    """Return the name, the kind and the columns of each query table and draft.
+
+    `parti_query_table` has only the last field of each column, because 0.15 reads a single one.
+    """
+    preferred: dict[str, str] = {}
+    if _exists(database, "parti_query_fields"):
+        preferred.update(database.execute("SELECT id, fields FROM parti_query_fields"))
+    found = []
+    for table, kind, columns, table_id in database.execute(TABLES).fetchall():
+        more = json.loads(preferred.get(table_id, "{}"))
+        parsed = [Column(x, (*more.get(x, ()), last), of) for x, last, of in json.loads(columns)]
+        found.append((table, kind, parsed))
+    return found
+
+
+def query_tables(database: sqlite3.Connection) -> list[QueryTable]:
+    """Return the query tables that are complete, in the order of their names."""
+    if not _exists(database, "parti_query_table"):
+        return []
+    return sorted(
+        QueryTable(name, kind, [x.fields for x in columns])
+        for name, kind, columns in definitions(database)
+        if not name.startswith(DRAFT_PREFIX)
+    )
+
+
+def _exists(database: sqlite3.Connection, name: str) -> bool:
+    return bool(database.execute("SELECT 1 FROM sqlite_master WHERE name = ?", (name,)).fetchall())
 
 
 def copy_changes(database: sqlite3.Connection) -> None:
     """Bring all query tables up to date, in the caller's transaction."""
     if not has_changes(database):
         return
-    for name, kind, columns in database.execute(TABLES).fetchall():
+    for name, kind, columns in definitions(database):
         with closing(database.execute(_CHANGED, (kind,))) as changed:
             while rows := next_page(changed, _PAGE_ROWS):
-                copy_rows(database, name, json.loads(columns), rows)
+                copy_rows(database, name, columns, rows)
     database.execute("DELETE FROM parti_changed")
 
 
 def copy_rows(
     database: sqlite3.Connection,
     table: str,
-    columns: Sequence[tuple[str, str, str]],
+    columns: Sequence[Column],
     rows: Sequence[Any],
 ) -> list[Copied]:
     """Write keys, versions and data into a table, or delete the keys that have no data."""
-    wanted = [(field, wanted) for _, field, wanted in columns]
     values: list[object] = []
     copied: list[Copied] = []
     for key, version, data in rows:
         if data is None:
             database.execute(f"DELETE FROM {quoted(table)} WHERE key = ?", (key,))
         else:
-            read = read_columns(version, data, wanted)
+            read = read_columns(version, data, columns)
             of_state = (version - 1) % VERSION_MAX + 1
             values += (key, of_state, *(value for value, _ in read))
             copied.append((of_state, [status for _, status in read]))

@@ -67,6 +67,13 @@ class Conversion:
             if cls not in self._functions and issubclass(cls, tuple(self._functions)):
                 yield Change(name, "", "has no function, but its base class has")
 
+    def removed_fields(self, cls: type) -> set[str]:
+        """Return the fields of an old record that no result of its function has."""
+        if (function := self._functions.get(cls)) is None:
+            return set()
+        results = (building.field_names(x.cls) or () for x in options(function.result))
+        return {*(records.fields(cls) or ())}.difference(*results)
+
     def affects(self, owner: str) -> bool:
         """Return whether a field or parameter of `owner` can hold a value that needs converting."""
         names = shapes.names_within([Choice(owner)], self.old.shape)
