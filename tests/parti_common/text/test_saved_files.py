@@ -73,11 +73,11 @@ FORMS = {
     "a workbook": (lambda text: b"PK\x03\x04\x9c" + text.encode(), NOT_UTF_8),
     "a plain title": (
         lambda text: f"Tenants\n{text}".encode(),
-        dict.fromkeys(YAML, "line 2") | {"items": "line 2 seems to be a header"},
+        dict.fromkeys(YAML, "line 2"),
     ),
     "a Markdown fence": (
         lambda text: f"```\n{text}```\n".encode(),
-        dict.fromkeys(YAML, "'`'") | {"items": "line 2 seems to be a header"},
+        dict.fromkeys(YAML, "'`'") | {"items": "line 1 seems to be HTML, XML or Markdown"},
     ),
     "tabs as indentation": (changed("\n  ", "\n\t"), dict.fromkeys(YAML, r"'\t'")),
 }

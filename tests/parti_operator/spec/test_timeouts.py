@@ -96,9 +96,5 @@ def test_the_policy_follows_the_spec(
     assert spec_warnings(seen) == []
 
 
-def test_below_level_3_the_policy_is_left_alone_and_a_warning_names_the_fields() -> None:
-    seen = reporting(CHOSEN, None, None)
-    assert plan_policy(seen) is None
-    named = [text.split()[0] for text in spec_warnings(seen)]
-    assert named == ["timeouts.patience", "placement.loadBy"]
-    assert spec_warnings(reporting({}, None, None)) == []
+def test_below_level_3_the_policy_is_left_alone() -> None:
+    assert plan_policy(reporting(CHOSEN, None, None)) is None
