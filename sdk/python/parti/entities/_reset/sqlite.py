@@ -31,7 +31,7 @@ def reset_file(path: str, *, dry_run: bool) -> Contents:
             return contents
         names = [name for name in EMPTIED if name in existing]
         if "parti_query_table" in existing:  # last, because deleting an entity notes a change
-            names += [*(name for name, _, _ in database.execute(TABLES)), "parti_changed"]
+            names += [*(name for name, *_ in database.execute(TABLES)), "parti_changed"]
         for name in names:
             database.execute(f"DELETE FROM {quoted(name)}")
         database.execute("COMMIT")
