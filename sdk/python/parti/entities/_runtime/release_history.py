@@ -79,7 +79,7 @@ class History:
         one more row, and not one for each start.
         """
         pairs = zip(self._serials, self.recorded, strict=True)
-        same = [(serial, x) for serial, x in pairs if _has_same_names(own, x)]
+        same = [(serial, x) for serial, x in pairs if self._has_same_names(own, x)]
         serial = min((x for x, _ in same), default=max(self._serials, default=-1) + 1)
         defaults = copy.deepcopy(own.defaults)
         for kind, places in defaults.items():
@@ -110,7 +110,7 @@ class History:
         """
         records = [x for x in self._records(kind) if x.version <= own.version]
         lowest = max((x.version for x in (own, *records) if x.upgrades), default=1)
-        has_served = any(_is_same(own, x) for x in records)
+        has_served = any(self._is_same(kind, own, x) for x in records)
         replaced = {name for x in self.recorded for name in x.replaced.get(kind, ())}
         change = Change()
         for release in self._standing:
@@ -134,11 +134,30 @@ class History:
     def removed_fields(self, kind: str, own: KindRecord) -> set[str]:
         """Return the kind's own fields that its last release had, unless this one is a rollback."""
         records = [*self._records(kind)]
-        if not records or (
-            own.version <= records[-1].version and any(_is_same(own, x) for x in records)
-        ):
+        has_served = any(self._is_same(kind, own, x) for x in records)
+        if not records or (has_served and own.version <= records[-1].version):
             return set()
         return {name for place, name in _only_in(records[-1], own) if not place}
+
+    def _is_same(self, kind: str, own: KindRecord, other: KindRecord) -> bool:
+        """Return whether a record has the same names wherever any release has had others.
+
+        A record that does not describe such a place, as one of an older SDK, proves nothing.
+        """
+        varying = {
+            place
+            for one in self._records(kind)
+            for place in one.fields.keys() & own.fields.keys()
+            if one.fields[place] != own.fields[place]
+        }
+        return own.version == other.version and all(
+            other.fields.get(place) == own.fields[place] for place in varying
+        )
+
+    def _has_same_names(self, own: Release, other: Release) -> bool:
+        return own.kinds.keys() == other.kinds.keys() and all(
+            self._is_same(name, kind, other.kinds[name]) for name, kind in own.kinds.items()
+        )
 
     def _records(self, kind: str) -> Iterator[KindRecord]:
         return (x.kinds[kind] for x in self.recorded if kind in x.kinds)
@@ -179,13 +198,3 @@ def _only_in(one: KindRecord, other: KindRecord) -> set[Name]:
     """Return the names that only the first has, at the places that both describe."""
     both = (x for x in one.fields.keys() & other.fields.keys() if one.fields[x] != other.fields[x])
     return {(x, name) for x in both for name in {*one.fields[x]}.difference(other.fields[x])}
-
-
-def _is_same(one: KindRecord, other: KindRecord) -> bool:
-    return one.version == other.version and not (_only_in(one, other) or _only_in(other, one))
-
-
-def _has_same_names(one: Release, other: Release) -> bool:
-    return one.kinds.keys() == other.kinds.keys() and all(
-        _is_same(kind, other.kinds[name]) for name, kind in one.kinds.items()
-    )
