@@ -1,8 +1,8 @@
 """The pytest plugin that chooses the tests of `.ci/run`. `.ci/full` runs the others.
 
-It omits each group below, unless one of the group's folders has changed since `LAST_PASSED`.
-It always runs a test file that has changed itself. Of a slow random test, it runs every third
-seed. `python -m tests.short_run` installs the programs of the chosen tests.
+It omits each group below, unless one of the group's folders has changed since `BASE`. It always
+runs `CORE`, and the tests that detect a mutant of a changed file. Of a slow random test, it runs
+every third seed. `python -m tests.short_run` installs the programs of the chosen tests.
 """
 
 import subprocess
@@ -18,9 +18,9 @@ from tests.programs import PROGRAMS, install
 from tests.released.programs import missing_history
 from tests.support.layout import ROOT
 
-# A commit at which every test that `.ci/run` chose from the groups has passed. Advance it when the
-# changes since then make the run too long.
-LAST_PASSED: Final = "31fbe2564c3844869f62db4d68b8b816722f8980"
+# Changes count from this commit. Advance it when they make the run too long. Any chosen test that
+# has not passed by then is left to `.ci/full`.
+BASE: Final = "31fbe2564c3844869f62db4d68b8b816722f8980"
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +42,9 @@ _SCENARIOS: Final = ("manual", "applications", "operating", "encryption", "opera
 _RAFT: Final = ("sidecar/parti_raft/", "tests/parti_raft/")
 _SHARD: Final = (*_RAFT, "sidecar/parti_kv/", "sidecar/parti_shard/", "tests/parti_shard/")
 _SDK: Final = "sdk/python/parti/"
+_SHARED: Final = ("common/", "proto/", "requirements/", "tests/support/")
+_SIDECAR: Final = ("sidecar/", *_SHARED)
+_ENTITIES: Final = (_SDK, "host/", *_SHARED)
 
 
 def _whole(tests: Sequence[str], *folders: str, ignored: tuple[str, ...] = ()) -> Group:
@@ -62,6 +65,28 @@ GROUPS: Final = {
     ),
     "feeds and consumers": _whole(
         ("feeds/", "consumers/"), _SDK, "sdk/go-nats/", ignored=(f"{_SDK}entities/",)
+    ),
+    "the sidecar and the simulator": _whole(
+        ("parti_sidecar/", "parti_server/", "parti_http1_client/", "sim/", "overload/", "leases/"),
+        *_SIDECAR,
+        _SDK,
+        ignored=(f"{_SDK}entities/",),
+    ),
+    "the Python SDK, the host and stored data": _whole(
+        ("parti/", "parti_host/", "released/", "traced/", "examples/"),
+        *_ENTITIES,
+        "examples/",
+        *(f"sidecar/parti_{x}/" for x in ("kv", "shard/state_machine", "sidecar/storage")),
+    ),
+    "the other SDKs and the public names": _whole(
+        ("sdks/", "surface/"), "sdk/", *_ENTITIES, "sidecar/parti_sidecar/", "cli/", "charts/"
+    ),
+    "the commands": _whole(("parti_cli/", "parti_common/"), "cli/", *_SHARED),
+    "real processes": _whole(("process/",), *_SIDECAR, *_ENTITIES, "cli/"),
+    "the manual": _whole(("manual/",), "docs/", "README.md", "examples/", "cli/", "sdk/"),
+    "the tools and benchmarks": _whole(
+        ("repo/", "mutants/", "bench/", "model/"),
+        *("tools/", "pyproject.toml", "Makefile", "Dockerfile", ".github/", "tests/kube/testbed/"),
     ),
     "the live page in a browser": Group(
         (
@@ -173,6 +198,17 @@ GROUPS: Final = {
         ("kube/test_pushed_images.py", *(f"kube/scenarios/test_{name}.py" for name in _SCENARIOS))
     ),
 }
+# Real processes that crash, move partitions and use the store.
+CORE: Final = (
+    "tests/process/membership/test_crash.py",
+    "tests/process/membership/test_graceful.py",
+    "tests/process/partitions/test_moves.py",
+    "tests/process/partitions/test_workers.py",
+    "tests/process/features/test_kv.py",
+    "tests/process/features/test_streaming.py",
+    "tests/process/gateway/test_moves.py",
+    "tests/process/limits/test_limits.py",  # `ci-plain` needs a test that compiled modules skip
+)
 # On compiled modules, only these quick tests run again after `make test`.
 COMPILED_AGAIN: Final = (
     "tests/parti_raft/",
@@ -192,10 +228,9 @@ _NOT_IN_MAKE_TEST: Final = ("slow", "in_slow_file", "process", "external")
 SEED_STEP: Final = 3
 # The simulator's seeds are either few, or have once failed.
 _ALL_SEEDS: Final = "tests/sim/test_sim.py"
-_KILLERS: Final = frozenset(test for mutant in MUTANTS for test in mutant.killers)
 
 
-def changed_files(commit: str = LAST_PASSED) -> list[str]:
+def changed_files(commit: str = BASE) -> list[str]:
     """Return the files that differ from the commit, or all if the clone lacks it."""
     command = ["ls-files"] if missing_history(commit) else ["diff", "--name-only", commit, "--"]
     return subprocess.check_output(["git", *command], cwd=ROOT, text=True, timeout=60).splitlines()
@@ -228,19 +263,22 @@ def needed_programs(changed: Collection[str]) -> list[str]:
 
 
 def chosen(items: Iterable[pytest.Item], changed: Collection[str]) -> list[pytest.Item]:
-    """Return the tests of a short run. Each test that a mutant names is among them."""
+    """Return the tests of a short run."""
+    killers = {x for mutant in MUTANTS if mutant.path.as_posix() in changed for x in mutant.killers}
     prefixes, cases, kept = omitted(changed), Counter[str](), []
     folders = omitted(changed, whole=True)
     for item in items:
         function = item.nodeid.partition("[")[0]
         markers = {marker.name for marker in item.iter_markers()}
         is_kept = True
-        if item.nodeid.startswith((*folders, *(prefixes if markers & _EXTERNAL else ()))):
+        if item.nodeid.startswith(CORE) and not markers & _EXTERNAL:
+            is_kept = True
+        elif item.nodeid.startswith((*folders, *(prefixes if markers & _EXTERNAL else ()))):
             is_kept = False
         elif "slow" in markers and _is_only_seeded(item) and not function.startswith(_ALL_SEEDS):
             is_kept = cases[function] % SEED_STEP == 0
             cases[function] += 1
-        if is_kept or _KILLERS & {item.nodeid, function, function.partition("::")[0]}:
+        if is_kept or killers & {item.nodeid, function, function.partition("::")[0]}:
             kept.append(item)
     return kept
 
@@ -262,6 +300,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         kept = [item for item in kept if _is_run_compiled(item)]
     config.hook.pytest_deselected(items=list(set(items) - set(kept)))
     items[:] = kept
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """Let a step pass if the changes have chosen none of its tests."""
+    if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK
 
 
 if __name__ == "__main__":

@@ -39,7 +39,8 @@ def test_the_groups_name_only_what_exists():
 )
 def test_a_group_runs_and_is_built_only_after_a_change_of_its_files(changed, runs):
     external, plain = item(f"{JAVA}::test_a", "external"), item(f"{JAVA}::test_b")
-    assert chosen([external, plain], [changed]) == ([external, plain] if runs else [plain])
+    changes = [changed, "host/parti_host/main.py"]  # which starts the examples' whole group
+    assert chosen([external, plain], changes) == ([external, plain] if runs else [plain])
     assert ("example-java" in needed_programs([changed])) == runs
     assert {"postgres", "nats-server", "redis-server", "kafka"} <= set(needed_programs([changed]))
 
@@ -85,17 +86,23 @@ def test_an_ignored_part_of_a_groups_folder_does_not_start_its_tests():
 )
 def test_a_slow_random_test_runs_every_third_seed(file, marker, more, seeds):
     items = [item(f"{file}::test_a[{seed}]", marker, seed=seed, **more) for seed in range(4)]
-    assert [each.callspec.params["seed"] for each in chosen(items, [])] == seeds
+    assert [each.callspec.params["seed"] for each in chosen(items, [file])] == seeds
 
 
-def test_every_case_of_a_test_that_detects_a_mutant_runs():
+def test_every_case_of_a_test_that_detects_a_mutant_of_a_changed_file_runs():
     tests = {test for mutant in MUTANTS for test in mutant.killers if "::" in test}
     items = [
         item(test if "[" in test else f"{test}[{seed}]", "slow", seed=seed)
         for test in tests
         for seed in range(3)
     ]
-    assert chosen(items, []) == items
+    assert chosen(items, [mutant.path.as_posix() for mutant in MUTANTS]) == items
+
+
+def test_without_a_change_only_the_core_of_the_real_processes_runs():
+    core = [item(f"{file}::test_a", "process") for file in short_run.CORE]
+    assert all(file in (ROOT / "Makefile").read_text() for file in short_run.CORE)
+    assert chosen([*core, item("tests/process/test_b.py::test_a", "process")], []) == core
 
 
 @pytest.mark.parametrize("changed", [[], [JAVA]])
