@@ -107,7 +107,7 @@ async def test_the_same_cluster_starts_over_with_a_renamed_field(url):
         assert before >= {"accounts", "parti_call", "parti_receipt", "parti_release", "parti_fence"}
         assert (await emptied(url))[1:] == (1, 1)
         kept = {"parti_own", "parti_database", "parti_serial"}
-        assert await filled_tables(url) - {"parti_query_table"} == kept
+        assert await filled_tables(url) - {"parti_query_table", "parti_query_fields"} == kept
         async with parti.EntityWorker(Renamed, store=url, address=box.sidecar.address):
             assert await box.client.entity(Renamed, "a", call_id="1").charge(5) == 5
         assert await select(url, "SELECT key FROM accounts") == [("a",)]
