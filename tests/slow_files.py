@@ -21,6 +21,12 @@ LIST: Final = Path(__file__).with_suffix(".txt")
 SLOW_FILES: Final = frozenset(LIST.read_text().split())
 WORKERS: Final = 2  # of `make test`; each imports every file
 BUDGET_S: Final = 100.0  # of all workers together
+# Any change can break these rules of the whole repository, so they stay in `make test`.
+ALWAYS: Final = (
+    *(f"tests/repo/test_{name}.py" for name in ("tidy", "structure")),
+    *(f"tests/manual/test_{name}.py" for name in ("text", "blocks", "references", "architecture")),
+    "tests/surface/test_surface.py",
+)
 
 
 def too_slow(times: Iterable[str], budget_s: float = BUDGET_S) -> list[str]:
@@ -36,7 +42,7 @@ def too_slow(times: Iterable[str], budget_s: float = BUDGET_S) -> list[str]:
         budget_s -= seconds[file]
         if budget_s < 0 or not tests[file]:
             slow.append(file)
-    return sorted(slow)
+    return sorted({*slow}.difference(ALWAYS))
 
 
 def _measured() -> Path:
