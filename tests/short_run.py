@@ -20,7 +20,7 @@ from tests.support.layout import ROOT
 
 # Changes count from this commit. Advance it when they make the run too long. Any chosen test that
 # has not passed by then is left to `.ci/full`.
-BASE: Final = "31fbe2564c3844869f62db4d68b8b816722f8980"
+BASE: Final = "8e7a55c8ec35a12227db9a1b8105a5249a7293d4"
 
 
 @dataclass(frozen=True, slots=True)
