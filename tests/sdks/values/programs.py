@@ -2,7 +2,9 @@
 
 import json
 import shutil
+import sqlite3
 import sys
+from contextlib import closing
 from pathlib import Path
 
 from tests.sdks.deployment import Deployment, wait_until, with_host
@@ -34,7 +36,8 @@ class Programs:
 
     def __init__(self, deployment: Deployment, folder: Path) -> None:
         self.deployment = deployment
-        self._store = f"sqlite:///{folder}/entities.db"
+        self._file = folder / "entities.db"
+        self._store = f"sqlite:///{self._file}"
         typescript, go = (shutil.copytree(HERE / x, folder / x) for x in ("typescript", "go"))
         (typescript / "table.mts").write_text(_typescript_table(), encoding="utf-8")
         (go / "table.go").write_text(_go_table(), encoding="utf-8")
@@ -46,6 +49,10 @@ class Programs:
 
     def deploy(self, language: str, version: str) -> None:
         """Replace the application. The cluster has no host of its own, as Python needs none."""
+        # The new versions drop some fields and add others, which a worker would take for a rename.
+        if self._file.exists():
+            with closing(sqlite3.connect(self._file, timeout=60, autocommit=True)) as database:
+                database.execute("DELETE FROM parti_release")
         command = [*self._commands[language], version, self._store]
         if language != "python":
             command = with_host(command, self._store)
