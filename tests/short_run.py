@@ -20,7 +20,7 @@ from tests.support.layout import ROOT
 
 # Changes count from this commit. Advance it when they make the run too long. Any chosen test that
 # has not passed by then is left to `.ci/full`.
-BASE: Final = "8e7a55c8ec35a12227db9a1b8105a5249a7293d4"
+BASE: Final = "03f05daefa04bbbbae70ad4d234f812cd6cd3bb1"
 
 
 @dataclass(frozen=True, slots=True)
