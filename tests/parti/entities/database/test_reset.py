@@ -254,9 +254,9 @@ async def test_a_connection_that_cannot_be_seen_counts_if_its_role_could_be_a_wo
     with pytest.raises(InUseError, match=f"cannot see .* {other.get_server_pid()} of role parti"):
         await reset(own, pytest.fail)
     await other.close()
-    stranger = await asyncpg.connect(url.replace("parti@", f"{role}x@"))
+    other_role = await asyncpg.connect(url.replace("parti@", f"{role}x@"))
     assert (await emptied(own, pytest.fail)).entities == 1
-    await stranger.close()
+    await other_role.close()
 
 
 @with_servers

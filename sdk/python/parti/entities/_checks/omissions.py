@@ -48,7 +48,7 @@ class Omissions:
         self._examples: dict[_Field, str] = {}
 
     def examine(self, kind: str, row: str, convert: Callable[[], Any]) -> None:
-        """Examine one row. `convert` decodes and converts it anew, and returns the result."""
+        """Examine one row. `convert` decodes and converts it again, and returns the result."""
         fields: set[_Field] = set()
 
         def collect(conversion: Conversion | None, old: Any) -> None:
