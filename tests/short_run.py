@@ -20,7 +20,7 @@ from tests.support.layout import ROOT
 
 # Changes count from this commit. Advance it when they make the run too long. Any chosen test that
 # has not passed by then is left to `.ci/full`.
-BASE: Final = "03f05daefa04bbbbae70ad4d234f812cd6cd3bb1"
+BASE: Final = "44681ac44acee48b597d6eb8f8e9f6fa3d71954f"
 
 
 @dataclass(frozen=True, slots=True)
