@@ -56,7 +56,7 @@ class GetStatusRequest(_message.Message):
     def __init__(self, explain_partition: _Optional[int] = ..., health: _Optional[bool] = ...) -> None: ...
 
 class Status(_message.Message):
-    __slots__ = ("cluster_id", "member_id", "name", "version", "state", "raft_role", "term", "leader", "commit_index", "applied_index", "session", "lease_remaining_ms", "worker_attached", "partitions", "partitions_owned", "partitions_free", "partitions_revoking", "parked_messages", "in_flight_messages", "policy", "mode", "lease_ttl_ms", "drained", "apply_lag", "protocol_version", "config_index", "incarnation", "tls", "level", "newest_level", "partitions_unsplit", "former_partitions", "worker_ignores_splits", "move_waits_for", "missing_answer", "worker_item_sets", "troubles", "database_problem", "failing_items", "partitions_starting", "health", "recent_calls", "feeds_connected", "entity_versions", "lacks_cpu", "worker_health", "suggested_peer", "worker_history")
+    __slots__ = ("cluster_id", "member_id", "name", "version", "state", "raft_role", "term", "leader", "commit_index", "applied_index", "session", "lease_remaining_ms", "worker_attached", "partitions", "partitions_owned", "partitions_free", "partitions_revoking", "parked_messages", "in_flight_messages", "policy", "mode", "lease_ttl_ms", "drained", "apply_lag", "protocol_version", "config_index", "incarnation", "tls", "level", "newest_level", "partitions_unsplit", "former_partitions", "worker_ignores_splits", "move_waits_for", "missing_answer", "worker_item_sets", "troubles", "database_problem", "failing_items", "partitions_starting", "health", "recent_calls", "feeds_connected", "entity_versions", "lacks_cpu", "worker_health", "suggested_peer", "worker_history", "suspects")
     class FailingItemsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -126,6 +126,7 @@ class Status(_message.Message):
     WORKER_HEALTH_FIELD_NUMBER: _ClassVar[int]
     SUGGESTED_PEER_FIELD_NUMBER: _ClassVar[int]
     WORKER_HISTORY_FIELD_NUMBER: _ClassVar[int]
+    SUSPECTS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     member_id: int
     name: str
@@ -174,7 +175,22 @@ class Status(_message.Message):
     worker_health: WorkerHealth
     suggested_peer: str
     worker_history: WorkerHistory
-    def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., move_waits_for: _Optional[str] = ..., missing_answer: _Optional[str] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., database_problem: _Optional[str] = ..., failing_items: _Optional[_Mapping[str, _app_pb2.FailingItems]] = ..., partitions_starting: _Optional[int] = ..., health: _Optional[_Union[Health, _Mapping]] = ..., recent_calls: _Optional[_Union[RecentCalls, _Mapping]] = ..., feeds_connected: _Optional[_Mapping[str, bool]] = ..., entity_versions: _Optional[_Mapping[str, int]] = ..., lacks_cpu: _Optional[bool] = ..., worker_health: _Optional[_Union[WorkerHealth, _Mapping]] = ..., suggested_peer: _Optional[str] = ..., worker_history: _Optional[_Union[WorkerHistory, _Mapping]] = ...) -> None: ...
+    suspects: _containers.RepeatedCompositeFieldContainer[Suspect]
+    def __init__(self, cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., raft_role: _Optional[str] = ..., term: _Optional[int] = ..., leader: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., session: _Optional[int] = ..., lease_remaining_ms: _Optional[int] = ..., worker_attached: _Optional[bool] = ..., partitions: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., partitions_free: _Optional[int] = ..., partitions_revoking: _Optional[int] = ..., parked_messages: _Optional[int] = ..., in_flight_messages: _Optional[int] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., mode: _Optional[str] = ..., lease_ttl_ms: _Optional[int] = ..., drained: _Optional[bool] = ..., apply_lag: _Optional[int] = ..., protocol_version: _Optional[int] = ..., config_index: _Optional[int] = ..., incarnation: _Optional[int] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., level: _Optional[int] = ..., newest_level: _Optional[int] = ..., partitions_unsplit: _Optional[int] = ..., former_partitions: _Optional[_Iterable[int]] = ..., worker_ignores_splits: _Optional[bool] = ..., move_waits_for: _Optional[str] = ..., missing_answer: _Optional[str] = ..., worker_item_sets: _Optional[_Union[_app_pb2.ItemSets, _Mapping]] = ..., troubles: _Optional[_Iterable[_Union[Trouble, _Mapping]]] = ..., database_problem: _Optional[str] = ..., failing_items: _Optional[_Mapping[str, _app_pb2.FailingItems]] = ..., partitions_starting: _Optional[int] = ..., health: _Optional[_Union[Health, _Mapping]] = ..., recent_calls: _Optional[_Union[RecentCalls, _Mapping]] = ..., feeds_connected: _Optional[_Mapping[str, bool]] = ..., entity_versions: _Optional[_Mapping[str, int]] = ..., lacks_cpu: _Optional[bool] = ..., worker_health: _Optional[_Union[WorkerHealth, _Mapping]] = ..., suggested_peer: _Optional[str] = ..., worker_history: _Optional[_Union[WorkerHistory, _Mapping]] = ..., suspects: _Optional[_Iterable[_Union[Suspect, _Mapping]]] = ...) -> None: ...
+
+class Suspect(_message.Message):
+    __slots__ = ("partition", "confined", "since_unix_ms", "deaths", "cause")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    CONFINED_FIELD_NUMBER: _ClassVar[int]
+    SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    DEATHS_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    confined: bool
+    since_unix_ms: int
+    deaths: int
+    cause: str
+    def __init__(self, partition: _Optional[int] = ..., confined: _Optional[bool] = ..., since_unix_ms: _Optional[int] = ..., deaths: _Optional[int] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class WorkerHistory(_message.Message):
     __slots__ = ("left_unix_ms", "lost", "frozen", "lost_unix_ms", "cause", "loading", "attached")
@@ -271,7 +287,7 @@ class Trouble(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., failures: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("member_id", "name", "address", "zone", "role", "leader", "session", "intent", "draining", "ready", "capacity", "partitions_owned", "match_index", "last_heard_ms", "version", "caught_up", "set_zone", "set_capacity", "node", "not_taken", "trouble", "owned_not_taken", "sender", "health")
+    __slots__ = ("member_id", "name", "address", "zone", "role", "leader", "session", "intent", "draining", "ready", "capacity", "partitions_owned", "match_index", "last_heard_ms", "version", "caught_up", "set_zone", "set_capacity", "node", "not_taken", "trouble", "owned_not_taken", "suspects", "sender", "health")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -294,6 +310,7 @@ class Member(_message.Message):
     NOT_TAKEN_FIELD_NUMBER: _ClassVar[int]
     TROUBLE_FIELD_NUMBER: _ClassVar[int]
     OWNED_NOT_TAKEN_FIELD_NUMBER: _ClassVar[int]
+    SUSPECTS_FIELD_NUMBER: _ClassVar[int]
     SENDER_FIELD_NUMBER: _ClassVar[int]
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     member_id: int
@@ -318,9 +335,10 @@ class Member(_message.Message):
     not_taken: int
     trouble: str
     owned_not_taken: int
+    suspects: _containers.RepeatedCompositeFieldContainer[Suspect]
     sender: bool
     health: Health
-    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., role: _Optional[str] = ..., leader: _Optional[bool] = ..., session: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., draining: _Optional[bool] = ..., ready: _Optional[bool] = ..., capacity: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., match_index: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., version: _Optional[str] = ..., caught_up: _Optional[bool] = ..., set_zone: _Optional[str] = ..., set_capacity: _Optional[int] = ..., node: _Optional[str] = ..., not_taken: _Optional[int] = ..., trouble: _Optional[str] = ..., owned_not_taken: _Optional[int] = ..., sender: _Optional[bool] = ..., health: _Optional[_Union[Health, _Mapping]] = ...) -> None: ...
+    def __init__(self, member_id: _Optional[int] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., role: _Optional[str] = ..., leader: _Optional[bool] = ..., session: _Optional[int] = ..., intent: _Optional[_Union[Intent, str]] = ..., draining: _Optional[bool] = ..., ready: _Optional[bool] = ..., capacity: _Optional[int] = ..., partitions_owned: _Optional[int] = ..., match_index: _Optional[int] = ..., last_heard_ms: _Optional[int] = ..., version: _Optional[str] = ..., caught_up: _Optional[bool] = ..., set_zone: _Optional[str] = ..., set_capacity: _Optional[int] = ..., node: _Optional[str] = ..., not_taken: _Optional[int] = ..., trouble: _Optional[str] = ..., owned_not_taken: _Optional[int] = ..., suspects: _Optional[_Iterable[_Union[Suspect, _Mapping]]] = ..., sender: _Optional[bool] = ..., health: _Optional[_Union[Health, _Mapping]] = ...) -> None: ...
 
 class ListMembersRequest(_message.Message):
     __slots__ = ("ask_members",)

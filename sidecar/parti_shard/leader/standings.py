@@ -48,6 +48,7 @@ class Standings:
             now_ms,
             self._keeper.is_deaf(renew.member),
             frozenset(partition for partition, count in renew.load if not count),
+            {each.partition: each for each in renew.suspects},
         )
         before = self.reports.get(renew.member)
         self.reports[renew.member] = report

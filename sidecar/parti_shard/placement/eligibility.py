@@ -6,6 +6,7 @@ from enum import IntEnum
 import msgspec
 
 from parti_shard.ids import LogIndex, MemberId, PartitionId, SessionId
+from parti_shard.protocol.suspects import Suspect
 from parti_shard.state_machine.commands import Intent, MemberRecord
 from parti_shard.state_machine.table_state import TableState
 
@@ -39,6 +40,8 @@ class Report(msgspec.Struct, frozen=True):
     deaf: bool = False
     # The partitions that the member's worker repeatedly failed to start.
     not_taken: frozenset[PartitionId] = frozenset()
+    # The partitions that may have killed its worker. Their ages count up to `at_ms`.
+    suspects: Mapping[PartitionId, Suspect] = msgspec.field(default_factory=dict)
 
 
 def judge(record: MemberRecord, report: Report | None, *, stopped: bool) -> tuple[Standing, str]:

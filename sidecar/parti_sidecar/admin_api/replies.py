@@ -18,6 +18,7 @@ from parti_shard.state_machine.commands import MemberRecord
 from parti_shard.state_machine.table import Phase, Table
 from parti_sidecar.admin_api.assign_failures import fill_assign_failures
 from parti_sidecar.admin_api.requests import policy_message
+from parti_sidecar.admin_api.suspects import suspect_messages
 from parti_sidecar.app_api.table_messages import member_name, partition_state, whole_table
 from parti_sidecar.running.failing_items import failing_items
 from parti_sidecar.running.member_states import is_ready, raft_role
@@ -45,6 +46,8 @@ def status_of(sidecar: RunningSidecar, version: str) -> admin_pb2.Status:
         _fill_traffic(status, member, sidecar.now_ms())
         _fill_recent_calls(status, member)
         fill_assign_failures(status, member)
+        suspects = member.router.suspects(sidecar.now_ms())
+        status.suspects.extend(suspect_messages(suspects, member.wall_unix_ms()))
         status.worker_history.CopyFrom(sidecar.worker_history.report())
         if (health := worker_health(member, sidecar.now_ms())) is not None:
             status.worker_health.CopyFrom(health)
@@ -176,6 +179,9 @@ def _fill_heard(row: admin_pb2.Member, sidecar: RunningSidecar, member: Member) 
     owners = member.table.owner
     known = (each for each in heard.not_taken if each < len(owners))
     row.owned_not_taken = sum(owners[each] == row.member_id for each in known)
+    if heard.session == row.session:
+        heard_unix_ms = member.wall_unix_ms() - row.last_heard_ms
+        row.suspects.extend(suspect_messages(heard.suspects.values(), heard_unix_ms))
 
 
 async def partitions_view(table: Table) -> admin_pb2.ListPartitionsReply:

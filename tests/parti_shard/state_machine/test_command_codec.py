@@ -21,6 +21,7 @@ from parti_shard.protocol.member_frames import (
     decode_frame,
     encode_frame,
 )
+from parti_shard.protocol.suspects import Activity, Suspect
 from parti_shard.state_machine.command_codec import (
     decode_batch,
     decode_member,
@@ -87,8 +88,11 @@ COMMAND = st.one_of(
     st.just(Raise(NEWEST_LEVEL + 1)),
 )
 PAIRS = st.lists(st.tuples(PARTITION, U64), max_size=5).map(tuple)
+FLAG = st.booleans()
+SUSPECT = st.builds(Suspect, PARTITION, st.sampled_from(Activity), st.integers(1, 999), U64, FLAG)
+SUSPECTS = st.lists(SUSPECT, max_size=3).map(tuple)
 FRAME = st.one_of(
-    st.builds(Renew, U64, U64, U64, U64, U64, st.booleans(), st.booleans(), PAIRS, PAIRS, PAIRS),
+    st.builds(Renew, U64, U64, U64, U64, U64, FLAG, FLAG, PAIRS, PAIRS, PAIRS, SUSPECTS),
     st.builds(RenewAck, U64, U64, U64),
     st.builds(RenewRefused, U64, U64, st.sampled_from(RenewRefusal)),
     st.builds(Propose, U64, st.binary(max_size=50)),
