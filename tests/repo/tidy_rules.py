@@ -48,6 +48,7 @@ READERS_OF_0_8 = frozenset(
         "_model/previous",
         "_model/release_0_8/keys",
         "_model/release_0_8/lenient",
+        "_model/release_0_8/sentinel_unions",
         "_model/values/annotations",
         "_model/values/codec",
         "_model/values/conform",

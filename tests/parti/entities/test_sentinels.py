@@ -1,6 +1,8 @@
 """A sentinel comes back as itself, and a union that has one is checked like any other."""
 
 from dataclasses import dataclass
+from datetime import date
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -13,7 +15,7 @@ import parti
 from parti.entities._model.kinds import kind_for
 from parti.entities._model.values.codec import Codec
 from parti.entities._model.values.plain import to_json
-from tests.parti.entities.round_trips import loaded, saved
+from tests.parti.entities.round_trips import kind_of, loaded, saved
 
 NEVER = sentinel("NEVER")
 
@@ -26,6 +28,27 @@ class Change(pydantic.BaseModel):
 @dataclass
 class Patch:
     age: int | MISSING | None = MISSING
+
+
+# What release 0.15 saved for values that fit no member.
+UNCHECKED = [
+    (int | MISSING, b"\x81\xa5value\xa4many", "many"),
+    (int | MISSING, b"\x81\xa5value\xc0", None),
+    (
+        int | MISSING,
+        (
+            b"\x82\xa5value\xaa2030-01-02\xa6_parti\x81\xa5value\x92\xc4\x08R|\xd8\xaeS\xcfi\xb9"
+            b"\xc4\x15\x82\xa1t\xa4date\xa1v\xaa2030-01-02"
+        ),
+        date(2030, 1, 2),
+    ),
+    (
+        list[Patch],
+        b"\x81\xa5value\x92\x81\xa3age\xa4many\x81\xa3age\x01",
+        [Patch("many"), Patch(1)],
+    ),
+    (Patch | MISSING, b"\x81\xa5value\x81\xa3age\xa4many", {"age": "many"}),
+]
 
 
 @pytest.mark.parametrize(
@@ -63,6 +86,19 @@ def test_a_sentinel_is_saved_and_sent_exactly(hint, values):
 def test_a_value_that_would_not_come_back_is_refused(hint, value):
     with pytest.raises(TypeError, match=r"Box\.value"):
         saved(hint, value)
+
+
+@pytest.mark.parametrize(("hint", "data", "value"), UNCHECKED)
+def test_a_value_that_was_saved_unchecked_stays_until_it_is_corrected(hint, data, value):
+    kind = kind_of(hint)
+    holder = SimpleNamespace(state=kind.restored(1, data)[0], has_raw_keys=False)
+    assert repr(kind.state.decode(holder.state)["value"]) == repr(value)
+    after_a_turn = kind.state.encode(kind.state.decode(holder.state), holder)
+    assert repr(loaded(hint, after_a_turn)) == repr(value)
+
+    holder.state = kind.state.encode({"value": [] if hint == list[Patch] else MISSING}, holder)
+    with pytest.raises(TypeError, match=r"Box\.value"):
+        kind.state.encode({"value": value}, holder)
 
 
 def test_json_has_the_name_of_a_sentinel():

@@ -11,6 +11,7 @@ module, below `_model/` unless it is here, and its reason.
   It names no type, and may come from JSON or from another spelling of the annotation.
 - An exact form names pydantic's `Page[Order]` as the older reading's `Page[T]`, and the reader
   fills the argument in (`values/conform.py`). A worker of 0.8 refuses others, even subclasses.
+- `sentinel_unions.py`: A value that was saved unchecked beside a sentinel loads, and stays.
 - `validators.py`: Only an error that is not among `VALUE_ERRORS` refuses a new value, as in 0.9.
 - `typed_keys.py`: A class in a key that the older reading lacks is converted before a call in which
   its two forms meet, and only a change of the state saves that. Lookups need one type, but 0.9
