@@ -3,7 +3,10 @@
 import dataclasses
 import itertools
 import re
+from datetime import UTC, datetime
+from decimal import Decimal
 from typing import Any
+from uuid import UUID, uuid4
 
 import attrs
 import msgspec
@@ -66,6 +69,23 @@ class Ticket:
     serial: int = dataclasses.field(default_factory=computed)
 
 
+@attrs.define
+class Stamp:
+    cents: int
+    at: datetime = attrs.Factory(lambda: datetime.fromtimestamp(computed(), UTC))
+
+
+class Event(msgspec.Struct):
+    cents: int
+    id: UUID = msgspec.field(default_factory=uuid4)
+
+
+@dataclasses.dataclass
+class Fee:
+    amount: Decimal = dataclasses.field(default_factory=lambda: Decimal(1))
+    cents: int = dataclasses.field(default_factory=lambda: 1)
+
+
 def edited(cents):
     order = Order()
     order.lines.append(Line(cents=cents))
@@ -98,7 +118,9 @@ CASES = {
     "list": (list[int], [*UP], [*UP], [*DOWN]),
     "list of records": (list[Line], *([Line(cents=n) for n in x] for x in (UP, UP, DOWN))),
     "field that is not sent": (Ticket, {"cents": 5}, {"cents": 5}, {"cents": 6}),
-    "field that is sent": (Ticket, Ticket(5, 1), Ticket(5, 1), Ticket(5, 2)),
+    "field that is sent": (Ticket, Ticket(5, 1), Ticket(5, 1), Ticket(6, 1)),
+    "amount from a factory": (Fee, Fee(), Fee(), Fee(amount=Decimal(2))),
+    "constant from a factory": (Fee, Fee(), Fee(), Fee(cents=2)),
 }
 
 
@@ -138,6 +160,28 @@ async def test_only_another_unnamed_reminder_is_refused(case):
         await entity.plan(case, 2)
         with pytest.raises(parti.HandlerFailed, match="other arguments"):
             await entity.plan(case, 3)
+
+
+@pytest.mark.parametrize("record", [Ticket, Stamp, Event])
+async def test_a_computed_time_or_id_outside_pydantic_is_no_conflict(record):
+    async with Sandbox(kind := shop(dict[str, list[record]])) as box:
+        entity = box.entity(kind, "a", call_id="1")
+        assert [await entity.buy({"a": [record(5)]}) for _ in range(2)] == [1, 1]
+        with pytest.raises(parti.NotExecuted):
+            await entity.buy({"a": [record(6)]})
+
+
+async def test_an_unnamed_reminder_never_replaces_one_with_another_id():
+    class Desk(parti.Entity):
+        async def expire(self, ticket: Ticket) -> None: ...
+
+        async def hold(self, serial: int) -> None:
+            self.remind(Desk.expire, Ticket(5, serial), after=60)
+
+    async with Sandbox(Desk) as box:
+        await box.entity(Desk, "a").hold(1)
+        with pytest.raises(parti.HandlerFailed, match="other arguments"):
+            await box.entity(Desk, "a").hold(2)
 
 
 async def test_a_json_caller_may_send_a_set_in_any_order():
