@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from contextlib import nullcontext
 from dataclasses import dataclass
 
 import numpy as np
@@ -14,8 +15,6 @@ from examples.embeddings.batcher import Batcher
 DOCUMENTS_MAX, TEXT_BYTES_MAX, AWAKE_MAX = 2_000, 2_000, 64
 DELAY_MAX_S = 0.25  # a quarter of the callers' timeout, if that is one second
 STORED = np.dtype("<f4")  # the same byte order on every machine
-
-batcher: Batcher  # only a worker has one, so that callers need not load the model
 
 
 class Rejected(parti.EntityError):
@@ -54,7 +53,7 @@ class Index:
         return [Match(each, self.texts[each], float(scores[each])) for each in best]
 
 
-async def embed(text: str) -> NDArray[np.float32]:
+async def embed(batcher: Batcher, text: str) -> NDArray[np.float32]:
     if (size := len(text.encode())) > TEXT_BYTES_MAX:
         raise Rejected(f"the text has {size} bytes: split it into parts of {TEXT_BYTES_MAX}")
     try:
@@ -67,6 +66,7 @@ async def embed(text: str) -> NDArray[np.float32]:
 class Library(parti.Entity):
     """The documents of the tenant that its key names."""
 
+    batcher = parti.Resources[Batcher]()
     documents: parti.Log[Document]
 
     def __init__(self) -> None:
@@ -76,7 +76,7 @@ class Library(parti.Entity):
         """Save a document with its vector, and return its position."""
         if self.documents.end >= DOCUMENTS_MAX:
             raise Rejected(f"{self.key} has {DOCUMENTS_MAX} documents already, which is the limit")
-        vector = await embed(text)
+        vector = await embed(self.batcher, text)
         return self.documents.append(Document(text, vector.astype(STORED).tobytes()))
 
     @parti.shared
@@ -84,7 +84,7 @@ class Library(parti.Entity):
         """Return the documents that are closest in meaning. Searches run concurrently."""
         if not 1 <= count <= 100:
             raise Rejected(f"count is {count}: choose 1 to 100")
-        query = await embed(text)
+        query = await embed(self.batcher, text)
         # A shared method reads only committed entries, so the index never has to be rolled back.
         async with self._loading:
             if (start := len(self._index.texts)) < self.documents.end:
@@ -93,9 +93,9 @@ class Library(parti.Entity):
 
 
 if __name__ == "__main__":
-    from examples.embeddings.model import Model
+    from examples.embeddings.model import Model  # here, so that callers need no model
 
     # The model loads before the worker attaches and gets partitions.
-    batcher = Batcher(Model().embed, delay_max=DELAY_MAX_S)
+    lifespan = nullcontext(Batcher(Model().embed, delay_max=DELAY_MAX_S))
     store = os.environ.get("STORE", "sqlite:///embeddings.db")
-    parti.EntityWorker(Library, store=store, awake_max=AWAKE_MAX).run_forever()
+    parti.EntityWorker(Library, store=store, awake_max=AWAKE_MAX, lifespan=lifespan).run_forever()

@@ -2,6 +2,7 @@
 
 import re
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
 from unittest.mock import AsyncMock
@@ -44,11 +45,14 @@ def test_the_test_of_the_guide_passes_with_the_option_shown(tmp_path: Path) -> N
 
 
 async def test_an_order_repeats_only_its_failed_step_under_one_key(monkeypatch) -> None:
-    bank = SimpleNamespace(charge=AsyncMock(side_effect=[KeyError, "paid"]), Declined=KeyError)
+    bank = SimpleNamespace(charge=AsyncMock(side_effect=[KeyError, "paid"]))
     warehouse = SimpleNamespace(send=AsyncMock(side_effect=[ConnectionError, "parcel"]))
-    monkeypatch.setitem(sys.modules, "services", SimpleNamespace(bank=bank, warehouse=warehouse))
-    order = from_guide(monkeypatch, "orders").Order
-    async with Sandbox(order) as sandbox:
+    clients = SimpleNamespace(Bank=lambda: nullcontext(bank), Declined=KeyError)
+    clients.Warehouse = lambda: nullcontext(warehouse)
+    monkeypatch.setitem(sys.modules, "clients", clients)
+    orders = from_guide(monkeypatch, "orders")
+    order = orders.Order
+    async with Sandbox(order, lifespan=orders.connected) as sandbox:
         await sandbox.entity(order, "7").place(900, "declined")
         await sandbox.entity(order, "7").place(500, "home")
         await sandbox.advance()

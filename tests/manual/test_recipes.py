@@ -4,7 +4,7 @@ import asyncio
 import json
 import random
 import shutil
-from contextlib import aclosing, closing
+from contextlib import closing
 from datetime import date, timedelta
 from decimal import Decimal
 
@@ -139,10 +139,11 @@ async def test_the_outbox_delivers_each_event_once_and_in_order(monkeypatch, see
                 writer.write(f"HTTP/1.1 {fault}\r\nConnection: close\r\n\r\n".encode())
 
     async with await asyncio.start_server(serve, "127.0.0.1") as server:
-        monkeypatch.setenv("API_URL", f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
+        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
         monkeypatch.setenv("no_proxy", "*")
         outbox, emails = recipe(monkeypatch, "outbox"), [f"{n}@example.com" for n in range(12)]
-        async with aclosing(outbox.api), Sandbox(outbox.Contact, outbox.Outbox) as sandbox:
+        api = outbox.httpx.AsyncClient(base_url=url)
+        async with Sandbox(outbox.Contact, outbox.Outbox, lifespan=api) as sandbox:
             for email in (*emails[:3], "bad", *emails[3:]):
                 for key in "ab":
                     await sandbox.entity(outbox.Contact, key).change(email)

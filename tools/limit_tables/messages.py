@@ -174,6 +174,12 @@ WORKERS = (
         "parti/test_warm.py::test_callbacks_beyond_the_limit_wait_for_their_turn",
     ),
     row(
+        "The exit of a Python worker's lifespan",
+        span(sdk.LIFESPAN_EXIT_MS_MAX),
+        "It is cancelled, and the worker raises `TimeoutError`.",
+        "parti/test_lifespan.py::test_an_exit_that_hangs_is_cancelled",
+    ),
+    row(
         "Plain handlers that run at once in a Python worker",
         f"`threads` ({sdk.HANDLER_THREADS}), and {sdk.OVERDUE_THREADS_MAX} more that are "
         f"{span(sdk.OVERDUE_MS)} past their deadline",

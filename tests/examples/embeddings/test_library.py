@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import string
+from contextlib import nullcontext
 
 import jsonschema
 import numpy as np
@@ -35,9 +36,8 @@ class Importer(parti.Entity):
 
 @pytest.fixture
 async def box(monkeypatch):
-    monkeypatch.setattr(library, "batcher", Batcher(count_letters), raising=False)
     monkeypatch.setenv("PARTI_ENTITY_REPAIRS", "true")
-    async with Sandbox(Library, Importer) as sandbox:
+    async with Sandbox(Library, Importer, lifespan=nullcontext(Batcher(count_letters))) as sandbox:
         yield sandbox
 
 
