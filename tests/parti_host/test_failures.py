@@ -432,6 +432,13 @@ async def test_a_wrong_line_fails_only_its_own_turn(box, app, monkeypatch):
     assert await box._options["store"].keys("Log") == ["good"]
 
 
+async def test_a_large_state_is_logged_once_with_its_field(box, app, caplog):
+    for letter in "xy":
+        await box.entity(Log, "a").add(letter * 70_000)
+    (warning,) = caplog.messages
+    assert "largest field is 'lines'" in warning
+
+
 @pytest.mark.parametrize(
     ("response", "cause"),
     [(plain(500, b"oops"), "status 500: 'oops'"), (plain(200, b"<html>"), "the line '<html>'")],

@@ -80,7 +80,8 @@ export function stateWithinLimit(json: string): string {
       .map(([key, value]) => [key, Buffer.byteLength(stringify(value))] as const)
       .reduce((largest, each) => (each[1] > largest[1] ? each : largest));
     const field = `its largest field is ${JSON.stringify(name.slice(0, 80))}, with ${size} bytes`;
-    throw new RangeError(`${(cause as Error).message}: ${field}`, { cause });
+    const remedy = "keep a growing object in a map, and a growing array in a log";
+    throw new RangeError(`${(cause as Error).message}: ${field}; ${remedy}`, { cause });
   }
 }
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import re
 import tracemalloc
 from collections import deque
 from datetime import datetime
@@ -93,8 +94,30 @@ def test_a_state_at_the_limit_is_saved_and_one_more_byte_is_refused_with_its_siz
     items[0].text += "x" * (LIMIT - len(pack({"value": items})))
     assert codec.decode(codec.encode({"value": items}))["value"] == items
     items[0].text += "x"
-    with pytest.raises(ValueError, match=rf"has {LIMIT + 1} bytes.*largest field is 'value'"):
+    with pytest.raises(ValueError, match=rf"has {LIMIT + 1} bytes.*is 'value'.* map.* log"):
         codec.encode({"value": items})
+
+
+class Hoard(parti.Entity):
+    title: str = "small"
+    ids: list[str] = []
+
+    async def grow(self, count: int) -> None:
+        self.ids += [TEXT] * count
+
+
+@pytest.mark.slow
+async def test_the_warning_and_the_error_name_the_field_and_suggest_a_map_or_a_log(caplog):
+    async with Sandbox(Hoard) as sandbox:
+        hoard = sandbox.entity(Hoard, "a")
+        await hoard.grow(30)
+        assert not caplog.messages
+        for _ in range(2):
+            await hoard.grow(5)
+        (warning,) = caplog.messages
+        assert re.search(r"Hoard 'a'.*'ids'.* map.* log", warning)
+        with pytest.raises(parti.HandlerFailed, match=r"'ids'.* map.* log"):
+            await hoard.grow(5_000)
 
 
 class Summed(pydantic.BaseModel):

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from parti.entities import _limits as limits
-from parti.entities._model.storable import state_within_limit
+from parti.entities._model.storable import LARGE_STATE_REMEDY, state_within_limit
 from parti.entities._model.values import sizes
 from parti.entities._model.values.codec import Codec
 from parti.entities._model.values.conform import Conformer
@@ -56,5 +56,5 @@ def refuse_if_too_large(codecs: dict[str, Codec], values: Values, state: bytes =
             raise ValueError(
                 f"the state has at least {sum(found.values())} bytes, the limit is "
                 f"{limits.VALUE_BYTES_MAX}: its field {largest[:80]!r} has at least "
-                f"{found[largest]} bytes"
+                f"{found[largest]} bytes; {LARGE_STATE_REMEDY}"
             )

@@ -1,5 +1,6 @@
 """Checks that keys, names and values fit into every database."""
 
+from collections.abc import Mapping
 from typing import Final
 
 from msgspec import Raw
@@ -9,6 +10,7 @@ from parti._limits import KEY_BYTES_MAX
 from parti.entities import _limits as limits
 from parti.entities._model.values.decoding import Reader
 
+LARGE_STATE_REMEDY: Final = "keep a growing dict in a map, and a growing list in a log"
 _FIELDS: Final = Reader(dict[str, Raw])
 
 
@@ -45,6 +47,10 @@ def state_within_limit(state: bytes) -> bytes:
         return within_limit(state, "state")
     except ValueError as error:
         fields: dict[str, Raw] = _FIELDS.read(state, msgpack=not state.startswith(b"{"))
-        size_bytes, name = max((len(data), name) for name, data in fields.items())
-        text = f"its largest field is {name[:80]!r}, with {size_bytes} bytes"
-        raise ValueError(f"{error}: {text}") from None
+        raise ValueError(f"{error}: {largest_field(fields)}") from None
+
+
+def largest_field(fields: Mapping[str, bytes | Raw]) -> str:
+    """Return the cause and the remedy of a large state, given its encoded fields."""
+    size_bytes, name = max(((len(x), name) for name, x in fields.items()), default=(0, ""))
+    return f"its largest field is {name[:80]!r}, with {size_bytes} bytes; {LARGE_STATE_REMEDY}"
