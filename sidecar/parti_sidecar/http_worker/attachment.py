@@ -94,13 +94,14 @@ class Attachment:
             self._detach()
             await self.pool.close()
 
-    def leave(self, reason: str, *, is_lost: bool = True) -> None:
-        """Stop sending, and detach when the running requests have finished or `FINISH_MS` has
-        passed. A worker that declares itself unhealthy is not lost.
+    def leave(self, reason: str, *, is_lost: bool = True, waits: bool = True) -> None:
+        """Stop sending, and detach. If it `waits`, the running requests first get `FINISH_MS`.
+
+        A worker that declares itself unhealthy is not lost.
         """
         if not self._detach_reason:
             self._detach_reason, self._is_lost = reason, is_lost
-            self._detach_by_ms = self._sidecar.now_ms() + FINISH_MS
+            self._detach_by_ms = self._sidecar.now_ms() + (FINISH_MS if waits else 0)
 
     def _detach(self) -> None:
         """Return unsent messages and detach, in one step so that no later message overtakes

@@ -1,9 +1,10 @@
 """Keep the HTTP worker attached while it is listening and healthy.
 
-A frozen process still accepts connections, so only responses prove health. With
-`worker_health_path` the worker is probed continuously. Without it, the worker is probed only after
-a request has timed out, and any response counts as healthy: one hanging handler must not end the
-other partitions' epochs.
+A frozen process still accepts connections, so only responses prove that it is alive, and any
+response does. With a health path, the worker is probed regularly, and also as soon as a request
+goes unanswered. Without one, it has not promised to answer a probe while it works: a server with
+one thread may block for all of `worker_timeout_ms`. So its probes begin only so early that the last
+one fails when the unanswered request times out.
 """
 
 import asyncio
@@ -14,9 +15,12 @@ from parti_server.worker_url import worker_endpoint
 from parti_sidecar.config.settings import SidecarConfig
 from parti_sidecar.http_api.ownership import Ownership
 from parti_sidecar.http_worker.attachment import Attachment
+from parti_sidecar.http_worker.calls import Call
+from parti_sidecar.http_worker.pool import Pool
 from parti_sidecar.running.sidecar import RunningSidecar
 
-PROBE_S_MIN, PROBE_S_MAX = 1.0, 5.0  # bounds of the probe interval and timeout
+PROBE_MS_MIN, PROBE_MS_MAX = 1_000, 5_000  # bounds of the interval between regular probes
+UNANSWERED_MS = 500  # without any response since a request was sent; then a probe follows
 
 
 class Bridge:
@@ -33,11 +37,15 @@ class Bridge:
         self._sidecar = sidecar
         self._verdicts = verdicts
         self._ownership = ownership
-        self._probe_s = min(max(config.worker_timeout_ms / 1000, PROBE_S_MIN), PROBE_S_MAX)
+        shortest_ms = min(config.worker_timeout_ms, config.worker_silence_ms, PROBE_MS_MAX)
+        self._interval_ms = max(shortest_ms, PROBE_MS_MIN)
+        self._timeout_ms = max(self._interval_ms, config.worker_silence_ms // FAILURES_MAX)
         url, path = config.worker_url, config.worker_health_path
         self._health = HealthCheck(
-            worker_endpoint(url), path, self._probe_s, url, config.readiness_path
+            worker_endpoint(url), path, self._timeout_ms / 1000, url, config.readiness_path
         )
+        latest_ms = config.worker_timeout_ms - FAILURES_MAX * self._interval_ms
+        self._unanswered_ms = max(UNANSWERED_MS, 0 if self._health.path else latest_ms)
         self._was_unhealthy = False
 
     async def run(self) -> None:
@@ -57,18 +65,36 @@ class Bridge:
                 watching.cancel()
 
     async def _watch(self, attachment: Attachment) -> None:
-        pool, failures, pause_s = attachment.pool, 0, self._probe_s
+        """Probe the worker, and make it leave when `FAILURES_MAX` probes in a row have failed."""
+        pool, now_ms = attachment.pool, self._sidecar.now_ms
+        failures = timeouts = 0
+        due_ms = now_ms() + self._interval_ms
         while failures < FAILURES_MAX:
-            await asyncio.sleep(pause_s)
-            if not (self._health.path or pool.in_doubt or failures):
-                pause_s = self._probe_s
-                continue
-            pool.in_doubt, began_ms = False, self._sidecar.now_ms()
+            if failures:
+                await asyncio.sleep((due_ms - now_ms()) / 1000)
+            else:
+                await self._until_probe_is_needed(pool, due_ms)
+            pool.in_doubt, began_ms = False, now_ms()
+            due_ms = began_ms + self._interval_ms
             answer = await self._health.probe(asks=True)
             # A single-threaded server may be too busy for the probe; answered messages count too.
             works = not answer.status and pool.answered_ms > began_ms
-            failures = 0 if works or self._health.passes(answer) else failures + 1
-            pause_s = self._probe_s - (self._sidecar.now_ms() - began_ms) / 1000
+            if works or self._health.passes(answer):
+                failures = timeouts = 0
+            else:
+                failures, timeouts = failures + 1, timeouts + isinstance(answer.error, TimeoutError)
         self._was_unhealthy = True
         reason = f"{FAILURES_MAX} health checks failed: {answer.text}"
-        attachment.leave(reason, is_lost=not answer.status)
+        # The running requests of a server that was silent throughout have had their time.
+        attachment.leave(reason, is_lost=not answer.status, waits=timeouts < FAILURES_MAX)
+
+    async def _until_probe_is_needed(self, pool: Pool[Call], due_ms: int) -> None:
+        """Wait for the regular probe at `due_ms`, or until a further request goes unanswered."""
+        since_ms = self._sidecar.now_ms()
+        while True:
+            await asyncio.sleep(POLL_S)
+            now_ms = self._sidecar.now_ms()
+            if now_ms >= due_ms and (self._health.path or pool.in_doubt):
+                return
+            if pool.has_unanswered(since_ms, now_ms - self._unanswered_ms):
+                return

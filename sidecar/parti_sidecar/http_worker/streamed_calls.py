@@ -99,6 +99,7 @@ class StreamedCalls:
             self._pool.abort({call})
             attempt.answer, attempt.exchange = failure, None
         elif attempt.events.begun:
+            self._pool.answered_ms = now_ms
             # `worker_timeout_ms` limits the worker's silence, but not the wait for a slow reader.
             exchange.since_ms = sys.maxsize if attempt.events.is_full else now_ms
             exchange.connection.pause(paused=attempt.events.is_full)
