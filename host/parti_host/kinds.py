@@ -94,6 +94,7 @@ class RemoteKind:
         for method in entry.fan_out:
             self.methods[method].fan_out = True
         self.logs = entry.logs
+        self.maps: tuple[str, ...] = ()
         self.upgrades = entry.upgrades
         self.intercepts = entry.intercepts
         self._fields = entry.fields

@@ -270,7 +270,7 @@ ENTITIES: Final = (
         "the rows of a deleted log stay forever",
         "parti/entities/_runtime/logs.py",
         "record_logs",
-        "delete_later(effect, bounds, bounds.end, now_ms)",
+        "delete_all_later(common, effect, loaded.logs)",
         "pass",
         (_LOGS + "deleting_and_appending_starts_a_new_log_and_old_rows_disappear[sqlite]",),
     ),

@@ -84,7 +84,7 @@ class Logs:
     def append(self, name: str, *entries: bytes) -> int:
         """Add all entries or none; return the position of the first. Raises ValueError."""
         _, end = self.bounds(name)
-        count = self._counter(name)
+        count = self.counter(name)
         try:
             count(sum(map(len, entries)) + len(entries) * limits.ROW_BYTES)
         except ValueError as error:
@@ -95,7 +95,7 @@ class Logs:
     def drop_before(self, name: str, position: int) -> None:
         """Delete the entries below a position, which may be at most the log's end."""
         first, end = self.bounds(name)
-        self._counter(name)
+        self.counter(name)
         if operator.index(position) > end:
             text = f"cannot drop the entries before {position}: {self.title(name)} ends at {end}"
             raise ValueError(text)
@@ -133,6 +133,23 @@ class Logs:
         """Return a log's name as errors show it."""
         return f"{self.entity[0]}.{name}"
 
+    def counter(self, name: str) -> Callable[[int], None]:
+        """Return `count`, or raise RuntimeError if this call cannot change anything."""
+        if self.count is None:
+            raise RuntimeError(f"only a turn can change {self.title(name)}, not a shared method")
+        return self.count
+
+    def has_entries(self) -> bool:
+        """Return whether the turn writes any entry."""
+        return bool(self.appended)
+
+    def advance(self, saved: SavedLogs, position: int) -> None:  # noqa: ARG002 - maps need it
+        """Show a subscription later bounds, which preceded the change of maps at `position`."""
+        self.saved = saved
+
+    def close(self) -> None:
+        """Release what is kept for a shared method that has ended."""
+
     def _span(self, name: str, start: int, limit: int | None) -> tuple[int, int]:
         first, end = self.bounds(name)
         if start < 0:
@@ -143,11 +160,6 @@ class Logs:
         if limit is not None and operator.index(limit) < 0:
             raise ValueError(f"cannot read {limit} entries of {self.title(name)}")
         return start, end if limit is None else min(end, start + limit)
-
-    def _counter(self, name: str) -> Callable[[int], None]:
-        if self.count is None:
-            raise RuntimeError(f"only a turn can change {self.title(name)}, not a shared method")
-        return self.count
 
     def _check_size(self, name: str, size_bytes: int) -> None:
         if size_bytes > limits.LOG_READ_BYTES_MAX:

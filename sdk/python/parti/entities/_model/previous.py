@@ -41,6 +41,7 @@ class Version(Protocol):
     version: int
     fields: dict[str, Any]
     logs: tuple[str, ...]
+    separate: tuple[str, ...]  # its logs and maps
     methods: dict[str, Method]
     state: StateCodec
     modules: Modules
@@ -84,7 +85,8 @@ class Step:
             if self._older is None:
                 raise
             self.conversion, self.incomplete = self._older, [str(error)]
-        self.check_lists(new.logs)
+        self.check_moved(new.logs, "list", "log")
+        self.check_moved({*new.separate} - {*new.logs}, "dict", "map")
         self.earlier: list[str] = [old.modules.own, *(old.step.earlier if old.step else ())]
         self.results: Results = Results(
             new.version,
@@ -107,20 +109,20 @@ class Step:
                 remedy = "a function that returns them as they are is enough"
                 self.incomplete += [f"{method.title} {text}, because {why}; {remedy}"]
 
-    def check_lists(self, logs: Collection[str]) -> None:
-        """Raise TypeError if a list has become a log, and a function converts the entity's fields.
+    def check_moved(self, names: Collection[str], was: str, now: str) -> None:
+        """Raise TypeError if a field has become a log or a map, and a function converts the fields.
 
-        That function would not get the list's items, so it could compute wrong values.
+        That function would not get the field's items, so it could compute wrong values.
         """
-        lists = {*self._old.fields, *self._new.fields} & {*logs}
-        if lists and self._of_state:
+        moved = {*self._old.fields, *self._new.fields} & {*names}
+        if moved and self._of_state:
             raise TypeError(
-                f"the list {self._new.name}.{min(lists)} has become a log, so the function "
-                f"{self._of_state.call.__name__} would not get its items: keep the list, and let a "
-                "turn move them to a log with another name"
+                f"the {was} {self._new.name}.{min(moved)} has become a {now}, so the function "
+                f"{self._of_state.call.__name__} would not get its items: keep the {was}, and let "
+                f"a turn move them to a {now} with another name"
             )
         if self._old.step:
-            self._old.step.check_lists(logs)
+            self._old.step.check_moved(names, was, now)
 
     def state(self, version: int, data: bytes, key: str) -> Values:
         """Return this version's fields for a state that an earlier version has saved."""
@@ -138,10 +140,11 @@ class Step:
                     is_unset = not forms.exact and self.has_default("", name, unpack(forms.plain))
                 if not is_unset:
                     raise self._unread(f"data in {old.name}.{name}")
-        for name in new.logs:
+        for name in new.separate:
             if given.pop(name, None):
-                text = "would come from a default or from `upgrade`: give the log another name"
-                raise TypeError(f"the items of the log {new.name}.{name} {text}")
+                what = "log" if name in new.logs else "map"
+                text = f"would come from a default or from `upgrade`: give the {what} another name"
+                raise TypeError(f"the items of the {what} {new.name}.{name} {text}")
         inspect_old(self.conversion, Inspected(new, given))
         defaults = new.state.defaults()
         default = {**defaults, "key": key}.get
@@ -155,9 +158,9 @@ class Step:
         return {x: _checked(new.state.codecs[x], y) for x, y in (defaults | vars(draft)).items()}
 
     def entry(self, field: LogField, entry: Entry) -> Any:
-        """Return the converted value of a log entry that an earlier version has saved.
+        """Return the converted value of an entry that an earlier version has saved.
 
-        The entry may also be an item of the list that the log has replaced.
+        The entry may also be an item of the field that its log or map has replaced.
         """
         self._check_covered(entry.version)
         old, saved = self._old.entries_of(field.name), saved_fields.SavedFields(entry.data)
@@ -207,7 +210,7 @@ class Step:
     def functions(self) -> list[str]:
         """Return the name of everything that has a `converts` function.
 
-        That can be a class, the kind's own fields, a log or a method.
+        That can be a class, the kind's own fields, a log, a map or a method.
         """
         kind = self._new.name
         classes = (self.conversion.old.names[cls] for cls in self.converted_classes())
@@ -272,9 +275,9 @@ class Step:
     def _register(self, name: str, function: Any) -> None:
         old, new = self._old, self._new
         if name:
-            is_log = name in new.logs and name in (*old.logs, *old.fields)
-            if not (is_log or (name in old.methods and name in new.methods)):
-                text = f"which is no log or method of both versions of {new.name}"
+            has_entries = name in new.separate and name in (*old.separate, *old.fields)
+            if not (has_entries or (name in old.methods and name in new.methods)):
+                text = f"which is no log, map or method of both versions of {new.name}"
                 raise TypeError(f"{function.__name__} converts {name!r}, {text}")
             if self._by_name.setdefault(name, function) is not function:
                 raise TypeError(f"two functions convert {new.name}.{name}")
@@ -292,7 +295,7 @@ class Step:
         for change in conversion.unconverted():
             if change.owner != STATE:
                 is_covered = change.owner.removesuffix("()") in self._by_name
-            elif change.member in self._new.logs:
+            elif change.member in self._new.separate:
                 is_covered = change.member in self._by_name
             else:
                 is_covered = self._of_state is not None

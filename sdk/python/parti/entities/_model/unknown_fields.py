@@ -1,6 +1,8 @@
 """Carries the saved data that this code does not read through one turn."""
 
+from collections.abc import Iterable
 from operator import is_
+from typing import NamedTuple
 
 from parti.entities._model import saved_fields
 from parti.entities._model.state import StateCodec, Values
@@ -22,8 +24,17 @@ class UnknownFieldsError(TypeError):
         self.saved = saved
 
 
+class Noted(NamedTuple):
+    """A field or an entry with unknown data, as the turn has got it."""
+
+    stored: Forms  # with that data
+    before: Forms  # without it
+    objects: list[object]
+    is_owned: bool  # all of the data is within records and dicts
+
+
 class UnknownFields:
-    """Notes an entity's unknown data when a turn begins, and adds it to the turn's new state."""
+    """Notes the unknown data of a turn's state and entries, and adds it to what the turn saves."""
 
     def __init__(
         self,
@@ -35,25 +46,49 @@ class UnknownFields:
     ) -> None:
         """`values` were decoded from `state`, and `unknown` is what `Loader.load` returned."""
         self._codec = codec
-        self._has_default = has_default
-        self._before = saved_fields.split(state, codec.name)
-        self._stored = saved_fields.split(unknown, codec.name)
-        nested = [name for name in self._stored if name in codec.codecs]
-        self._owners = Owners(values[name] for name in codec.codecs if nested)
-        self._objects = {name: [*objects_in(values[name])] for name in nested}
-        self._unowned = set()  # fields with unknown data outside of records and dicts
-        for name in nested:
-            self._owners.note(values[name], stored := self._stored[name])
-            noted = self._owners.into_plain(values[name], self._before[name].plain)
-            if codec.codecs[name].unread(stored.plain, noted):
-                self._unowned.add(name)
-        self._entries: list[object] = []  # what the turn has appended to logs
+        self.has_default = has_default
+        self._stored = saved_fields.split(unknown, codec.name) if unknown else {}
+        self._tables = dict.fromkeys(one.members for one in self._stored.values())
+        self._owners = Owners(())
+        self.knows_objects = False  # whether `note_objects` has got the fields
+        self._noted: dict[str, Noted] = {}
+        if nested := [name for name in self._stored if name in codec.codecs]:
+            self.note_objects(values[name] for name in codec.codecs)
+            before = saved_fields.split(state, codec.name)
+            self._noted = {
+                x: self._note(codec.codecs[x], values[x], self._stored[x], before[x])
+                for x in nested
+            }
+        self._entries: list[object] = []  # what the turn has written to logs and maps
+        self.in_maps: list[object] = []  # the values that maps have when the turn ends
 
-    def entry_form(self, codec: Codec, entry: object, data: bytes) -> bytes | None:
-        """Return the data of a log's new entry with its unknown fields, or None if it has none."""
+    def note_objects(self, values: Iterable[object]) -> None:
+        """Note the objects that the turn has not constructed, before any with unknown data."""
+        self._owners.add(values)
+        self.knows_objects = True
+
+    def note_entry(self, codec: Codec, value: object, state: bytes, unknown: bytes) -> Noted | None:
+        """Note a map's value that the turn has fetched, with the results of `Loader.load`."""
+        self._owners.add([value])
+        if not unknown:
+            return None
+        [stored], [before] = (saved_fields.split(data).values() for data in (unknown, state))
+        self._tables[stored.members] = None
+        return self._note(codec, value, stored, before)
+
+    def has_moved(self, value: object, noted: Noted | None) -> bool:
+        """Return whether a value whose encoding is unchanged may have other unknown data now."""
+        if noted is None:
+            return bool(self._owners.among(value))
+        return not all(map(is_, objects_in(value), noted.objects))
+
+    def entry_form(
+        self, codec: Codec, entry: object, data: bytes, noted: Noted | None = None
+    ) -> bytes | None:
+        """Return the data of an entry with its unknown fields, or None if it has none."""
         self._entries.append(entry)
         [(name, forms)] = saved_fields.split(data).items()
-        found = self._with_owned(codec, entry, forms)
+        found = self._with_unknown(name, codec, entry, forms, noted)
         return saved_fields.joined({name: found}) if found else None
 
     def saved_form(self, values: Values, state: bytes) -> tuple[bytes, bytes]:
@@ -64,9 +99,9 @@ class UnknownFields:
         codecs = self._codec.codecs
         forms = saved_fields.split(state, self._codec.name)
         kept = {name: one for name, one in self._stored.items() if name not in codecs}
-        if self._objects:
-            left = [self._entries, *(values[x] for x in codecs)]
-            if replaced := self._owners.replaced(left, self._has_default):
+        if self.knows_objects:
+            left = [self._entries, self.in_maps, *(values[x] for x in codecs)]
+            if replaced := self._owners.replaced(left, self.has_default):
                 cls, key, value = replaced
                 raise UnknownFieldsError(
                     f"the turn replaces a {cls.__name__} of {self._codec.name} that has "
@@ -74,37 +109,43 @@ class UnknownFields:
                     "deploy code that declares it, or edit the object in place",
                     pack(key) + pack(value),
                 )
-            for name in codecs:
-                if found := self._with_unknown(name, values[name], forms[name]):
+            for name, codec in codecs.items():
+                noted = self._noted.get(name)
+                if found := self._with_unknown(name, codec, values[name], forms[name], noted):
                     kept[name] = found
         own = {x: one._replace(members=codecs[x].unions.table) for x, one in forms.items()}
         return saved_fields.joined(own | kept), saved_fields.joined(kept) if kept else b""
 
-    def _with_unknown(self, name: str, value: object, forms: Forms) -> Forms | None:
-        """Return the forms of a field with its unknown data, or None if it has none."""
-        is_same = name in self._objects and forms == self._before[name]
-        if is_same and all(map(is_, objects_in(value), self._objects[name])):
-            return self._stored[name]
-        if name in self._unowned:
+    def _note(self, codec: Codec, value: object, stored: Forms, before: Forms) -> Noted:
+        self._owners.note(value, stored)
+        unowned = codec.unread(stored.plain, self._owners.into_plain(value, before.plain))
+        return Noted(stored, before, [*objects_in(value)], not unowned)
+
+    def _with_unknown(
+        self, name: str, codec: Codec, value: object, forms: Forms, noted: Noted | None
+    ) -> Forms | None:
+        """Return the forms of a field or entry with its unknown data, or None if it has none."""
+        if noted and forms == noted.before and not self.has_moved(value, noted):
+            return noted.stored
+        if noted and not noted.is_owned:
             raise UnknownFieldsError(
                 f"the turn changes {self._codec.name}.{name}, which has saved data that this code "
                 "does not declare: deploy code that declares it",
                 pack(name),
             )
-        return self._with_owned(self._codec.codecs[name], value, forms)
+        return self._with_owned(codec, value, forms)
 
     def _with_owned(self, codec: Codec, value: object, forms: Forms) -> Forms | None:
         """Return a value's forms with the unknown fields of its objects, if they have any."""
         if not (owners := self._owners.among(value)):
             return None
-        tables = [one.members for one in self._stored.values()]
         plain = self._owners.into_plain(value, forms.plain)
         # With its unknown fields, a member of a union may look like another, so name its class.
-        members = codec.unions.names.union(*map(names_in, tables))
+        members = codec.unions.names.union(*map(names_in, self._tables))
         if forms.exact or any(
             type(x).__name__ in members or self._owners.has_exact(x) for x in owners
         ):
             return Forms(
                 plain, self._owners.into_exact(value, forms.exact or codec.exact_form(value))
             )
-        return Forms(plain, members=codec.unions.extended(tables))
+        return Forms(plain, members=codec.unions.extended(self._tables))

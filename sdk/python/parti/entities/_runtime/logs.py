@@ -4,11 +4,12 @@ Each entry is a row of the reserved kind `~entry`, saved in the one commit of it
 entries only changes the bounds in the entity's row, and saves a reminder that deletes the rows
 later, so that running calls can still read them.
 
+The headers of maps are among those bounds, and `maps.py` has what differs for them.
+
 The row of an entity with logs has a version above 2^30. Releases without logs take it for newer
 state and run no method on it, so they cannot orphan its entries.
 """
 
-import asyncio
 import functools
 import itertools
 import math
@@ -19,19 +20,26 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec import Raw
 
-from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.activity import Turn
 from parti.entities._model.logs import NO_LOGS, Bounds, Entry, Logs, SavedLogs, entry_key
+from parti.entities._model.maps import LogsAndMaps, is_map
 from parti.entities._model.saved_fields import take_lists
 from parti.entities._model.values.codec import warn_once
 from parti.entities._model.wire import ANY, Plan, pack
 from parti.entities._runtime.code import NewerStateError, ServedKind
 from parti.entities._runtime.common import Common
-from parti.entities._runtime.database_errors import DatabaseUnavailableError
+from parti.entities._runtime.database_errors import with_retries
+from parti.entities._runtime.map_changes import Change
+from parti.entities._runtime.maps import (
+    SharedSource,
+    TurnSource,
+    delete_map_later,
+    dicts_as_maps,
+    record_maps,
+)
 from parti.entities._runtime.records import Effect, LoadedEntity, due_row, until_saved
 from parti.entities.stores import Due, EntityId, Saved, revision_of
-from parti_common.net.backoff import Backoff
 
 ENTRY_KIND: Final = "~entry"
 # The method of the reminder that deletes rows. A release without logs finds no method of that name,
@@ -81,37 +89,53 @@ class Row(NamedTuple):
 def open_logs(
     common: Common, loaded: LoadedEntity, kind: ServedKind, turn: Turn | None = None
 ) -> Logs | None:
-    """Return the logs of a loaded entity for one call, or None if it can have none."""
-    if not (kind.logs or loaded.logs):
+    """Return the logs and maps of a loaded entity for one call, or None if it can have none.
+
+    A shared method must close them.
+    """
+    if not (kind.logs or kind.maps or loaded.logs):
         return None
     fetch = functools.partial(_fetch, common, None if turn is None else loaded)
     count = None if turn is None else turn.count
-    return Logs(loaded.id, kind.logs, kind.version, loaded.logs, fetch, count)
+    arguments = (loaded.id, kind.logs, kind.version, loaded.logs, fetch, count)
+    if not kind.maps:
+        return Logs(*arguments)
+    source = SharedSource(common, loaded) if turn is None else TurnSource(common, loaded)
+    return LogsAndMaps(*arguments, maps=kind.maps, source=source)
 
 
 def check_logs(kind: ServedKind, logs: SavedLogs) -> None:
-    """Raise NewerStateError if this code could corrupt the saved logs of an entity."""
+    """Raise NewerStateError if this code could corrupt an entity's saved logs or maps."""
     for name, bounds in logs.items():
         title = f"{kind.name}.{name}"
+        what, own = ("map", kind.maps) if is_map(bounds) else ("log", kind.logs)
         if bounds.version > kind.version:
-            text = f"the log {title} was saved as version {bounds.version}"
+            text = f"the {what} {title} was saved as version {bounds.version}"
             raise NewerStateError(f"{text}, and its owner still runs version {kind.version}")
-        if name in kind.logs:
+        if name in own:
             continue
+        if name in kind.logs or name in kind.maps:
+            raise TypeError(f"{title} was saved as a {what}: give the new field another name")
         if bounds.version == kind.version:
-            text = f"this {kind.name} has the log {name}, which its owner's code does not declare"
-            raise NewerStateError(f"{text}: update the owner, or raise `version` to remove the log")
+            raise NewerStateError(
+                f"this {kind.name} has the {what} {name}, which its owner's code does not declare: "
+                f"update the owner, or raise `version` to remove the {what}"
+            )
         warn_once(
-            f"saved state has the log {title}, which this code does not read; it is preserved"
+            f"saved state has the {what} {title}, which this code does not read; it is preserved"
         )
 
 
-def lists_as_logs(loaded: LoadedEntity, kind: ServedKind, row: Row) -> tuple[Row, Effect | None]:
-    """Convert the saved lists that the kind declares as logs. Return the row without them, and
-    the effect that saves their items as entries, if they have any.
+def move_items(
+    loaded: LoadedEntity, kind: ServedKind, row: Row
+) -> tuple[Row, Effect | None, Sequence[Change]]:
+    """Convert the saved lists and dicts that the kind declares as logs and maps.
+
+    Return the row without them. If they have items, also return the effect that saves those as
+    entries, and its changes of maps.
     """
-    if row.state is None or not kind.logs:
-        return row, None
+    if row.state is None or not (kind.logs or kind.maps):
+        return row, None, ()
     data, lists = take_lists(row.state.data, kind.name, kind.logs)
     effect, logs = Effect(loaded, is_turn=False), {**row.logs}
     for name, entries in lists.items():
@@ -120,20 +144,23 @@ def lists_as_logs(loaded: LoadedEntity, kind: ServedKind, row: Row) -> tuple[Row
             logs[name] = base._replace(end=base.end + len(entries))
             _write(effect, base, base.end, entries, row.state.version)
             effect.size_bytes += sum(map(len, entries)) + len(entries) * limits.ROW_BYTES
-    row = Row(Saved(row.state.version, data), logs)
+    state, changes = dicts_as_maps(effect, kind, Saved(row.state.version, data), logs)
+    row = Row(state, logs)
     if not effect.states:
-        return row, None
+        return row, None, ()
     effect.states[loaded.id] = row.encoded()
-    return row, effect
+    return row, effect, changes
 
 
-def record_logs(effect: Effect, logs: Logs, now_ms: int) -> None:
+def record_logs(common: Common, effect: Effect, logs: Logs) -> None:
     """Add a finished turn's entries to its effect, and put the bounds into the entity's row."""
-    loaded = effect.loaded
+    loaded, now_ms, names = effect.loaded, common.now_ms(), logs.names
     after = {} if logs.deleted else {**loaded.logs}
     if logs.deleted:
-        for bounds in loaded.logs.values():
-            delete_later(effect, bounds, bounds.end, now_ms)
+        delete_all_later(common, effect, loaded.logs)
+    if isinstance(logs, LogsAndMaps):
+        record_maps(common, effect, logs, after)
+        names = (*names, *logs.maps)
     for name in logs.appended.keys() | logs.firsts.keys():
         base, (first, end) = logs.base(name), logs.bounds(name)
         if end:
@@ -141,12 +168,12 @@ def record_logs(effect: Effect, logs: Logs, now_ms: int) -> None:
             start = max(first, base.end)
             kept = logs.appended.get(name, [])[start - base.end :]
             _write(effect, after[name], start, kept, logs.version)
-            delete_later(effect, base, min(first, base.end), now_ms)
+            _delete_later(effect, base, min(first, base.end), now_ms)
     if loaded.id not in effect.states and after == loaded.logs:
         return
     loaded.saved = effect.states.get(loaded.id, loaded.saved)
     loaded.logs = {
-        name: bounds._replace(version=logs.version) if name in logs.names else bounds
+        name: bounds._replace(version=logs.version) if name in names else bounds
         for name, bounds in after.items()
     }
     effect.states[loaded.id] = row = Row(loaded.saved, loaded.logs).encoded()
@@ -169,7 +196,16 @@ def _write(effect: Effect, log: Bounds, start: int, entries: list[bytes], versio
         effect.states[ENTRY_KIND, log.key(position)] = Saved(version, data)
 
 
-def delete_later(effect: Effect, log: Bounds, stop: int, now_ms: int) -> None:
+def delete_all_later(common: Common, effect: Effect, logs: SavedLogs) -> None:
+    """Save the reminders that delete the rows of all logs and maps of a deleted entity."""
+    for bounds in logs.values():
+        if is_map(bounds):
+            delete_map_later(common, effect, bounds)
+        else:
+            _delete_later(effect, bounds, bounds.end, common.now_ms())
+
+
+def _delete_later(effect: Effect, log: Bounds, stop: int, now_ms: int) -> None:
     """Save the reminder that deletes a log's rows from its former `first` up to `stop`.
 
     A reminder of the same name that it replaces has no other rows to delete.
@@ -211,15 +247,5 @@ async def _fetch(
     """
     if loaded is not None:
         await until_saved(loaded)
-    loop = asyncio.get_running_loop()
-    deadline, backoff = loop.time() + limits.LOG_READ_S_MAX, Backoff()
-    while True:
-        try:
-            rows = await load_entries(common, keys, room_bytes)
-        except DatabaseUnavailableError as error:
-            error.raise_if_refused()
-            if loop.time() >= deadline:
-                raise GiveBack(str(error), after=limits.GIVE_BACK_S) from None
-            await asyncio.sleep(backoff.next_s(limits.DATABASE_RETRIES))
-        else:
-            return [None if row is None else Entry(*row) for row in rows]
+    rows = await with_retries(lambda: load_entries(common, keys, room_bytes))
+    return [None if row is None else Entry(*row) for row in rows]

@@ -17,6 +17,7 @@ from parti.entities.stores._completeness import check_complete
 from parti.entities.stores._interface import (
     Due,
     EntityFilter,
+    EntityId,
     Fence,
     Page,
     Saved,
@@ -198,6 +199,19 @@ class StoreContract:
         for before_ms, left in ((100, len(_KEYS)), (101, 0)):
             await store.prune(before_ms)
             _expect(len(await stored_receipts(store, Fence(1, 0, 1, 0))), left)
+
+    async def test_a_range_of_keys_excludes_its_bounds_and_is_ordered_by_bytes(
+        self, store: Store
+    ) -> None:
+        """The pages of maps must agree with the order in which workers sort keys."""
+        keys = ["A", "a", "a b", "a%", "ab", "b", "\xe9", "\uffee", "\U0001f600"]
+        states: dict[EntityId, Saved | None] = {(x, y): Saved(1, b"") for x in "JKL" for y in keys}
+        await store.take("c", [Fence(1, 0, 1, 0)])
+        await store.commit([Write(Fence(1, 0, 1, 0), states)])
+        _expect(await store.keys_between("K", "", "\U0010ffff", 100), keys)
+        _expect(await store.keys_between("K", "a", "b", 100), keys[2:5])
+        _expect(await store.keys_between("K", "a", "b", 2), keys[2:4])
+        _expect(await store.keys_between("K", "b", "a", 2), [])
 
     async def test_a_page_respects_its_partition_filter_and_size(self, store: Store) -> None:
         """One entity's backlog must neither hide the rows of others nor fill the memory."""

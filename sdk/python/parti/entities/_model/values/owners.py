@@ -48,8 +48,12 @@ class Owners:
 
     def __init__(self, values: Iterable[Any]) -> None:
         self._unknown: dict[int, _Unknown] = {}
-        # By id, all records and dicts at the turn's beginning.
-        self._before = {id(one): one for value in values for one in objects_in(value)}
+        self._before: dict[int, Any] = {}  # by id, the records and dicts that it did not construct
+        self.add(values)
+
+    def add(self, values: Iterable[Any]) -> None:
+        """Note the objects within values that the turn has got."""
+        self._before |= {id(one): one for value in values for one in objects_in(value)}
 
     def note(self, value: Any, saved: Forms) -> None:
         """Note the unknown fields in the forms from which a value was decoded."""

@@ -19,7 +19,9 @@ _LISTS: Final = frozenset(
 )
 _DICTS: Final = frozenset(
     {"dict", "defaultdict", "OrderedDict", "Counter", "Mapping", "MutableMapping", "object"}
+    | {"parti.Map"}
 )
+_MOVED: Final = (("list", "parti.Log"), ("dict", "parti.Map"))  # loading moves their items
 _ENCODINGS: Final = {
     shapes.ENUM: "enum",
     shapes.TYPED_DICT: "dict",
@@ -180,7 +182,7 @@ def lookalikes(shape: Shape) -> Iterator[tuple[str, str]]:
 
 
 def _is_same(was: Choice, now: Choice) -> bool:
-    is_named = was.name == now.name or (was.name, now.name) == ("list", "parti.Log")
+    is_named = was.name == now.name or (was.name, now.name) in _MOVED
     return is_named and len(was.args) == len(now.args)
 
 

@@ -11,6 +11,7 @@ from parti.entities import _limits as limits
 from parti.entities._model.logs import NO_LOGS, Logs
 from parti.entities._model.wire import pack
 from parti.entities._runtime.admission import BusyError, HeldCredits
+from parti.entities._runtime.map_changes import MapChanges
 from parti.entities._runtime.records import LoadedEntity
 
 
@@ -61,8 +62,13 @@ class SavedStates:
     """
 
     def __init__(
-        self, loaded: LoadedEntity, until_readable: Callable[[], Awaitable[None]], logs: Logs | None
+        self,
+        loaded: LoadedEntity,
+        until_readable: Callable[[], Awaitable[None]],
+        logs: Logs | None,
+        changes: MapChanges,
     ) -> None:
+        self._changes = changes
         self._logs = logs
         self._bounds = NO_LOGS
         self._loaded = loaded
@@ -83,9 +89,10 @@ class SavedStates:
             loaded.changed = loaded.changed or asyncio.Event()
             await loaded.changed.wait()
         state, self._bounds = loaded.state, loaded.logs
+        position = 0 if self._logs is None else self._changes.position(loaded)
         await self._until_readable()
         if self._logs is not None:
-            self._logs.saved = self._bounds
+            self._logs.advance(self._bounds, position)
         bounds = pack(sorted(self._bounds.items())) if self._bounds else b""
         self._state, self.revision = state, xxh3_64_hexdigest(state + bounds)
         return state
