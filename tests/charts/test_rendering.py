@@ -313,7 +313,7 @@ def test_notes_name_the_next_commands_and_give_no_needless_warning() -> None:
     notes = _notes({"watch": {"all": True}})
     assert "WARNING" not in notes
     assert "kubectl --namespace parti-system rollout status deployment/parti-operator" in notes
-    [example] = re.findall(r"<<EOF\n(.*?)  EOF", notes, re.DOTALL)
+    [example] = re.findall(r"<<EOF\n(.*?)\nEOF\n", notes, re.DOTALL)
     assert yaml.safe_load(example)["kind"] == "PartiCluster"
     assert "runAsNonRoot: false" in notes
 
@@ -333,7 +333,7 @@ def test_notes_name_the_next_commands_and_give_no_needless_warning() -> None:
 def test_notes_name_the_example_image_that_is_built_with_the_sidecars(
     sidecar: Mapping[str, str], example: str
 ) -> None:
-    [manifest] = re.findall(r"<<EOF\n(.*?)  EOF", _notes({"sidecarImage": sidecar}), re.DOTALL)
+    [manifest] = re.findall(r"<<EOF\n(.*?)\nEOF\n", _notes({"sidecarImage": sidecar}), re.DOTALL)
     [container] = yaml.safe_load(manifest)["spec"]["template"]["spec"]["containers"]
     assert container["image"] == example
 
