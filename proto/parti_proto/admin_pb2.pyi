@@ -400,20 +400,22 @@ class PartitionChange(_message.Message):
     def __init__(self, index: _Optional[int] = ..., at_unix_ms: _Optional[int] = ..., change: _Optional[str] = ..., member: _Optional[int] = ..., epoch: _Optional[int] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class ExplainPartitionReply(_message.Message):
-    __slots__ = ("state", "owner_name", "since_unix_ms", "explanation", "changes", "pinned_to")
+    __slots__ = ("state", "owner_name", "since_unix_ms", "explanation", "changes", "pinned_to", "pinned_name")
     STATE_FIELD_NUMBER: _ClassVar[int]
     OWNER_NAME_FIELD_NUMBER: _ClassVar[int]
     SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     EXPLANATION_FIELD_NUMBER: _ClassVar[int]
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     PINNED_TO_FIELD_NUMBER: _ClassVar[int]
+    PINNED_NAME_FIELD_NUMBER: _ClassVar[int]
     state: _app_pb2.PartitionState
     owner_name: str
     since_unix_ms: int
     explanation: str
     changes: _containers.RepeatedCompositeFieldContainer[PartitionChange]
     pinned_to: int
-    def __init__(self, state: _Optional[_Union[_app_pb2.PartitionState, _Mapping]] = ..., owner_name: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., explanation: _Optional[str] = ..., changes: _Optional[_Iterable[_Union[PartitionChange, _Mapping]]] = ..., pinned_to: _Optional[int] = ...) -> None: ...
+    pinned_name: str
+    def __init__(self, state: _Optional[_Union[_app_pb2.PartitionState, _Mapping]] = ..., owner_name: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., explanation: _Optional[str] = ..., changes: _Optional[_Iterable[_Union[PartitionChange, _Mapping]]] = ..., pinned_to: _Optional[int] = ..., pinned_name: _Optional[str] = ...) -> None: ...
 
 class PlanRequest(_message.Message):
     __slots__ = ()

@@ -295,7 +295,7 @@ def explain(settings: Settings, partition: int) -> None:
             ("partition", f"{state.partition}  ({phase_name(state.phase)}, epoch {state.epoch})"),
             ("owner", f"{reply.owner_name or named(state.owner, names)}"),
             ("since", _moment(reply.since_unix_ms)),
-            ("pinned to", named(reply.pinned_to, names)),
+            ("pinned to", reply.pinned_name or named(reply.pinned_to, names)),
             ("why", reply.explanation),
         ]
     )

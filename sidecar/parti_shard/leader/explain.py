@@ -44,6 +44,8 @@ def explain(
         judged = coordinator.standing(pinned)
         if table.owner[partition] != pinned and judged is not None:
             sentences.append(f"{_name(table, pinned)} {judged[1]}.")
+    if name := table.waiting_pins.get(partition):
+        sentences.append(f"It is pinned to {name}, and no member has that name now.")
     if partition in table.former:
         sentences.append(f"Its former owner is {_name(table, table.former[partition])}.")
     sentences.extend(f"{_name(table, m)} {why}." for m, why in coordinator.flapping().items())

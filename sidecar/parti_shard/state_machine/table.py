@@ -33,7 +33,7 @@ from parti_shard.ids import (
     PartitionId,
     SessionId,
 )
-from parti_shard.levels import FORMER_OWNERS_LEVEL
+from parti_shard.levels import FORMER_OWNERS_LEVEL, NAMES_LEVEL
 from parti_shard.limits import LeaseTimes
 from parti_shard.state_machine.commands import (
     Announce,
@@ -65,6 +65,7 @@ from parti_shard.state_machine.table_codec import decode_state, encode_state, re
 from parti_shard.state_machine.table_state import Phase, TableState
 
 _OK = Outcome()
+ABSENT_OWNERS_MAX = 64  # the names in `owner_names` that no member has
 
 
 class Table(TableState):
@@ -132,6 +133,7 @@ class Table(TableState):
         else:
             record = replace(known, name=new.name, address=new.address, said_zone=new.zone)
         self._configure(new.member, record)
+        self._bind_pins(new.name)
         return _OK
 
     def configured(self, index: LogIndex) -> None:
@@ -154,7 +156,10 @@ class Table(TableState):
         del self.members[member]
         self.roster_revision += 1
         self._config_changed()
+        if self.level >= NAMES_LEVEL:
+            self._keep_name(member, record.name)
         self.pins = {p: pinned for p, pinned in self.pins.items() if pinned != member}
+        self._bind_pins(record.name)
         self.former = {p: former for p, former in self.former.items() if former != member}
         for partition in range(self.partitions):
             if self.target[partition] == member:
@@ -192,6 +197,7 @@ class Table(TableState):
         self.epoch[:], self.phase[:] = other.epoch, other.phase
         self.target[:], self.history[:] = other.target, other.history
         self.pins, self.members, self.sessions = other.pins, other.members, other.sessions
+        self.waiting_pins, self.owner_names = other.waiting_pins, other.owner_names
         self.policy, self.next_session = other.policy, other.next_session
         self.applied_index, self.config_index = other.applied_index, other.config_index
         self.roster_revision += 1
@@ -217,6 +223,29 @@ class Table(TableState):
 
     def _config_changed(self) -> None:
         self.config_index = max(self.config_index, self.applied_index)
+
+    def _keep_name(self, removed: MemberId, name: str) -> None:
+        """Keep a removed member's pins under its name, and bound the names of absent owners."""
+        self.waiting_pins |= {p: name for p, pinned in self.pins.items() if pinned == removed}
+        present = {record.name for record in self.members.values()}
+        if len(self.owner_names - present) > ABSENT_OWNERS_MAX:
+            self.owner_names &= {name, *present}
+
+    def _bind_pins(self, name: str) -> None:
+        """Give all pins of a name to the newest member that has this name."""
+        if self.level < NAMES_LEVEL or not (self.pins or self.waiting_pins):
+            return
+        named = {
+            m: record.joined_index for m, record in self.members.items() if record.name == name
+        }
+        if not named:
+            return
+        newest = max(named, key=lambda member: (named[member], member))
+        partitions = [p for p, pinned in self.pins.items() if pinned in named]
+        partitions += [p for p, waiting in self.waiting_pins.items() if waiting == name]
+        for partition in partitions:
+            self.pins[partition] = newest
+            self.waiting_pins.pop(partition, None)
 
     def _set_target(self, partition: PartitionId, target: MemberId) -> None:
         """Set the partition's target, ending any announced move."""
@@ -289,6 +318,8 @@ class Table(TableState):
             nonce=command.nonce,
         )
         self._set_member(command.member, opened)
+        if command.name != record.name:
+            self._bind_pins(command.name)
         return Outcome(value=session)
 
     def _close_session(self, command: CloseSession) -> Outcome:
@@ -312,6 +343,8 @@ class Table(TableState):
             self._note(partition, Change.REVOKED, self.announced[partition], command.paused_ms)
         if self.level >= FORMER_OWNERS_LEVEL:
             self._remember_owner(command)
+        if self.level >= NAMES_LEVEL:
+            self.owner_names.add(self.members[command.member].name)
         self._give(partition, command, command.cause)
         if partition in self.splits.pending:
             self._divide(partition, command)
@@ -340,8 +373,11 @@ class Table(TableState):
         """Grant the parent's children to the same session; they inherit the parent's pin."""
         for child in self.splits.divide(parent, self.epoch[parent]):
             self._give(child, command, Cause.SPLIT)
-            if parent in self.pins:
-                self.pins.setdefault(child, self.pins[parent])
+            has_own_pin = child in self.pins or child in self.waiting_pins
+            if parent in self.pins and not has_own_pin:
+                self.pins[child] = self.pins[parent]
+            if parent in self.waiting_pins and not has_own_pin:
+                self.waiting_pins[child] = self.waiting_pins[parent]
             if parent in self.former:
                 self.former[child] = self.former[parent]
 
@@ -440,6 +476,7 @@ class Table(TableState):
             self.pins[command.partition] = command.member
         else:
             return Outcome(Rejection.UNKNOWN_MEMBER)
+        self.waiting_pins.pop(command.partition, None)
         self.roster_revision += 1
         self._config_changed()
         return _OK
@@ -456,6 +493,8 @@ class Table(TableState):
         if command.level != self.level + 1:
             return Outcome(Rejection.WRONG_LEVEL, self.level)
         self.level = command.level
+        if self.level == NAMES_LEVEL:
+            self.owner_names = {self.members[owner].name for owner in set(self.owner) if owner}
         self.roster_revision += 1
         return _OK
 

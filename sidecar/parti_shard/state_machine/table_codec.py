@@ -10,7 +10,13 @@ from struct import Struct
 
 from parti_shard.errors import Failure, MalformedFrameError, PartiError, Reason
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
-from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, FIRST_LEVEL, FORMER_OWNERS_LEVEL, NODES_LEVEL
+from parti_shard.levels import (
+    ANNOUNCED_MOVES_LEVEL,
+    FIRST_LEVEL,
+    FORMER_OWNERS_LEVEL,
+    NAMES_LEVEL,
+    NODES_LEVEL,
+)
 from parti_shard.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, PARTITIONS_MAX
 from parti_shard.packing import Reader, pack_text, read_enum, read_flag
 from parti_shard.state_machine.command_codec import encode_policy, read_policy
@@ -74,6 +80,8 @@ def encode_state(state: TableState) -> bytes:
         parts.append(_pack("B", (cause for _, cause in sorted(state.announced.items()))))
     if state.level >= FORMER_OWNERS_LEVEL:
         parts.append(_encode_by_partition(state.former))
+    if state.level >= NAMES_LEVEL:
+        parts.append(_encode_names(state))
     return b"".join(parts)
 
 
@@ -105,6 +113,8 @@ def decode_state(data: bytes) -> TableState:
         _read_announced(reader, state)
     if reader.level >= FORMER_OWNERS_LEVEL:
         state.former = _read_by_partition(reader, partitions, "former owner")
+    if reader.level >= NAMES_LEVEL:
+        _read_names(reader, state)
     reader.end()
     _check_decoded(state, members)
     return state
@@ -226,6 +236,22 @@ def _read_by_partition(reader: Reader, partitions: int, what: str) -> dict[Parti
             raise MalformedFrameError(f"{what} of unknown partition {partition}")
         members[PartitionId(partition)] = MemberId(member)
     return members
+
+
+def _encode_names(state: TableState) -> bytes:
+    waiting = sorted(state.waiting_pins)
+    names = (*(state.waiting_pins[each] for each in waiting), *sorted(state.owner_names))
+    numbers = _pack("I", (len(waiting), len(state.owner_names), *waiting))
+    return numbers + b"".join(map(pack_text, names))
+
+
+def _read_names(reader: Reader, state: TableState) -> None:
+    pins, owners = reader.int32(), reader.int32()
+    for partition in reader.column("I", pins):
+        if partition >= state.partitions:
+            raise MalformedFrameError(f"pin of unknown partition {partition}")
+        state.waiting_pins[PartitionId(partition)] = reader.text()
+    state.owner_names = {reader.text() for _ in range(owners)}
 
 
 def _read_columns(reader: Reader, state: TableState) -> None:

@@ -51,6 +51,7 @@ class TableState:
         "members",
         "next_session",
         "owner",
+        "owner_names",
         "partitions",
         "phase",
         "pins",
@@ -59,6 +60,7 @@ class TableState:
         "sessions",
         "splits",
         "target",
+        "waiting_pins",
     )
 
     def __init__(self, cluster_id: str, partitions: int, policy: Policy, lease_ttl_ms: int) -> None:
@@ -82,6 +84,11 @@ class TableState:
         self.announced: dict[PartitionId, Cause] = {}
         self.history: list[tuple[PartitionChange, ...]] = [()] * partitions
         self.pins: dict[PartitionId, MemberId] = {}
+        # The pins to names that no member has now. A member with a new disk returns with a new id.
+        self.waiting_pins: dict[PartitionId, str] = {}
+        self.owner_names: set[str] = (
+            set()
+        )  # of members that have owned a partition, so had a worker
         # The member that each partition is to return to, after a stop or a failure took it away.
         self.former: dict[PartitionId, MemberId] = {}
         self.members: dict[MemberId, MemberRecord] = {}
@@ -106,6 +113,12 @@ class TableState:
         history = self.history[partition]
         return history[-1].member if history else NO_MEMBER
 
+    def pinned_name(self, partition: PartitionId) -> str:
+        """Return the name that a partition is pinned to, or ""."""
+        if partition in self.pins:
+            return self.members[self.pins[partition]].name
+        return self.waiting_pins.get(partition, "")
+
     def check_invariants(self) -> None:
         assert self.config_index <= max(self.applied_index, 1), self.config_index
         columns = (self.owner, self.session, self.epoch, self.phase, self.target, self.history)
@@ -118,6 +131,7 @@ class TableState:
         for partition in map(PartitionId, range(self.partitions)):
             self._check_partition(partition)
         assert all(member in self.members for member in self.pins.values()), self.pins
+        assert self.pins.keys().isdisjoint(self.waiting_pins), (self.pins, self.waiting_pins)
         for partition, former in self.former.items():
             assert former in self.members, (partition, former)
             assert former != self.owner[partition], (partition, former)

@@ -206,6 +206,7 @@ def partition_view(
         since_unix_ms=history[-1].at_unix_ms if history else 0,
         explanation=explanation,
         pinned_to=table.pins.get(partition, NO_MEMBER),
+        pinned_name=table.pinned_name(partition),
     )
     for change in history:
         reply.changes.add(

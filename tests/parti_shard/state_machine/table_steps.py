@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from parti_shard.levels import NEWEST_LEVEL
 from parti_shard.state_machine.commands import (
     Cause,
     Command,
@@ -60,6 +61,12 @@ def owned_table() -> Table:
     assert do(table, opening(1, 0, 7)) == Outcome(value=1)
     assert do(table, opening(2, 0, 8)) == Outcome(value=2)
     assert do(table, grant(0, 0, 1, 1)).ok
+    return table
+
+
+def raised(table: Table, level: int = NEWEST_LEVEL) -> Table:
+    while table.level < level:
+        assert do(table, Raise(table.level + 1)).ok
     return table
 
 
