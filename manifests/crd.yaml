@@ -2139,7 +2139,7 @@ spec:
                     description: The partitions without an owner.
               leader:
                 type: string
-                description: The pod that leads the Raft group.
+                description: The pod that leads the Raft group, or the last known one if it does not answer.
               term:
                 type: integer
                 format: int64

@@ -7,6 +7,7 @@ reach the sidecar of one pod through a forwarded port. Members are named after t
 import gc
 import json
 import re
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -174,7 +175,7 @@ def status(kubectl: Kubectl, name: str) -> None:
             ("cluster", f"{cluster['metadata']['namespace']}/{name}"),
             ("phase", known.get("phase", "unknown")),
             ("ready", known.get("ready", "unknown")),
-            ("leader", known.get("leader") or "none"),
+            ("leader", _leader_text(known)),
             ("partitions", f"{partitions.get('total', 0)}: {counts}"),
             *_backup_fields(known.get("backup")),
         ]
@@ -194,6 +195,14 @@ def status(kubectl: Kubectl, name: str) -> None:
         ("member", "role", "ready", "owns", "lag", "version", "zone"),
         [_member_row(each, known.get("leader")) for each in known.get("members", [])],
     )
+
+
+def _leader_text(status: Mapping[str, Any]) -> str:
+    if not (name := status.get("leader")):
+        return "none"
+    conditions = {each["type"]: each["status"] for each in status.get("conditions", ())}
+    is_silent = conditions.get("QuorumHealthy") == "Unknown"
+    return f"{name} (last known; it does not answer the operator)" if is_silent else str(name)
 
 
 def _backup_fields(backup: Any) -> list[tuple[str, str]]:

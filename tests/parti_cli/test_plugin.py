@@ -17,7 +17,7 @@ from parti_cli.errors import CannotConnectError
 from parti_cli.kube import prompts
 from parti_cli.kube.kubectl import PARTI_CLUSTERS
 from parti_cli.kube.kubectl import Kubectl as RealKubectl
-from parti_cli.plugin import plugin
+from parti_cli.plugin import _leader_text, plugin
 from parti_operator.children import pod_template
 from parti_operator.names import APP_PORT, FORCE_SPLIT_ANNOTATION, MANAGED_BY_LABEL, OPERATOR
 from tests.parti.entities.kinds import Log
@@ -45,6 +45,13 @@ def test_status_shows_conditions_and_members(run: Run) -> None:
     assert "leader" in next(line for line in result.stdout.splitlines() if "orders-0  " in line)
     assert "learner" in result.stdout
     assert "warning: voters 5 of 2 replicas" in result.stdout
+    assert "last known" not in result.stdout
+
+
+def test_a_leader_that_does_not_answer_is_shown_as_the_last_known_one() -> None:
+    status = {"leader": "orders-0", "conditions": [{"type": "QuorumHealthy", "status": "Unknown"}]}
+    assert _leader_text(status).startswith("orders-0 (last known")
+    assert _leader_text({}) == "none"
 
 
 @pytest.mark.slow

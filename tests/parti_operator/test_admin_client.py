@@ -248,6 +248,8 @@ async def test_silent_sidecars_are_omitted_after_the_timeout() -> None:
         async with asyncio.timeout(5):
             seen = await fixture.sidecars.observe(addresses)
     assert set(seen.sidecars) == {"orders-0"}
+    assert "DEADLINE_EXCEEDED" in seen.errors["orders-1"]
+    assert "UNAVAILABLE" in seen.errors["orders-2"]
     assert sorted(fixture.failures) == [
         ("GetStatus", "DEADLINE_EXCEEDED"),
         ("GetStatus", "UNAVAILABLE"),
@@ -261,6 +263,7 @@ async def test_a_leader_that_stops_answering_gives_no_view() -> None:
         seen = await _Fixture().sidecars.observe(addresses)
     assert "orders-0" in seen.sidecars
     assert seen.view is None
+    assert "not any more" in seen.errors["orders-0"]
 
 
 async def test_an_unknown_sidecar_state_becomes_other() -> None:

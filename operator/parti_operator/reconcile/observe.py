@@ -5,10 +5,12 @@ observation, and the second reuses their replies while they are fresh.
 """
 
 import asyncio
+import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from parti_common.logs import event
 from parti_operator import names
 from parti_operator.admin_client import Sidecars, SidecarsSeen
 from parti_operator.children import tls_secret_of_pod
@@ -43,6 +45,8 @@ from parti_operator.spec.problems import Problem
 # Sidecar status replies older than this are not reused: a voter may have died since, which would
 # make a disruption unsafe.
 ANSWERS_AGE_MS_MAX = 2_000
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +112,7 @@ class Observer:
         self._reads_nodes = reads_nodes
         self._node_verifier = NodeVerifier(kube)
         self._refused_pods = RefusedPods(kube)
+        self._logged_errors: dict[ClusterKey, Mapping[str, str]] = {}
         self._other_services = OtherObjects(
             kube, SERVICE, facts.service_seen, "a Service bypasses the gateway"
         )
@@ -134,9 +139,7 @@ class Observer:
         pods = _own_pods(objects)
         addresses = _addresses(pods)
         tls = await self._observe_tls(key, objects)
-        observation = self._observation(
-            objects, await self._sidecars.observe(addresses), tls, valid=valid
-        )
+        observation = self._observation(objects, await self._ask(key, addresses), tls, valid=valid)
         refused, no_events = await self._refused_pods.observe(observation.observed)
         cluster = observation.observed.cluster
         services, no_services = await self._other_services.observe(
@@ -169,7 +172,10 @@ class Observer:
         before = seen.observed
         tls = await self._observe_tls(key, objects)
         observation = self._observation(
-            objects, SidecarsSeen(before.sidecars, before.view), tls, valid=valid
+            objects,
+            SidecarsSeen(before.sidecars, before.view, before.sidecar_errors),
+            tls,
+            valid=valid,
         )
         observed = replace(
             observation.observed,
@@ -180,14 +186,27 @@ class Observer:
         )
         observation = replace(observation, observed=await self._node_verifier.observe(observed))
         if asyncio.get_running_loop().time() - began_s > ANSWERS_AGE_MS_MAX / 1000:
-            reply = await self._sidecars.observe(observation.addresses)
-            fresh = replace(observation.observed, sidecars=reply.sidecars, view=reply.view)
+            reply = await self._ask(key, observation.addresses)
+            fresh = replace(
+                observation.observed,
+                sidecars=reply.sidecars,
+                view=reply.view,
+                sidecar_errors=reply.errors,
+            )
             return replace(observation, observed=fresh)
         # Drop the replies of pods that were replaced since the first observation.
         asked = {(pod.name, pod.uid) for pod in before.pods}
         same = {pod.name for pod in observation.observed.pods if (pod.name, pod.uid) in asked}
         answers = {pod: reply for pod, reply in before.sidecars.items() if pod in same}
         return replace(observation, observed=replace(observation.observed, sidecars=answers))
+
+    async def _ask(self, key: ClusterKey, addresses: Mapping[str, str]) -> SidecarsSeen:
+        """Query the sidecars, and log each error that the previous query did not have."""
+        reply = await self._sidecars.observe(addresses)
+        logged, self._logged_errors[key] = self._logged_errors.get(key, {}), reply.errors
+        for pod, error in sorted(reply.errors.items() - logged.items()):
+            event(_log, "sidecar does not answer", namespace=key.namespace, pod=pod, reason=error)
+        return reply
 
     async def read_resource(self, key: ClusterKey) -> Object | None:
         """Read only the PartiCluster from the API server; None if it does not exist."""
@@ -196,6 +215,7 @@ class Observer:
     def forget(self, key: ClusterKey) -> None:
         """Drop the state of a deleted PartiCluster."""
         self._refused_pods.forget(key)
+        self._logged_errors.pop(key, None)
         self._other_services.forget(key.namespace)
         self._other_policies.forget(key.namespace)
         if self.encryption is not None:
@@ -331,6 +351,7 @@ class Observer:
             nodes=self._nodes(),
             sidecars=reply.sidecars,
             view=reply.view,
+            sidecar_errors=reply.errors,
             labels=resource["metadata"].get("labels") or {},
             tls=tls,
         )

@@ -9,16 +9,20 @@ occupy the server until the operator loses its Lease.
 """
 
 import asyncio
-from collections.abc import Mapping
+import logging
+from collections.abc import Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 from weakref import WeakValueDictionary
 
+from parti_common.logs import event
 from parti_operator.kube.api import PARTI_CLUSTER, KubeApi, Object
 from parti_operator.kube.cache import ClusterKey
 from parti_operator.reconcile.cluster_ownership import ClusterOwnership
 from parti_operator.reconcile.observe import Observer
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +41,7 @@ class Statuses:
         self._kube = kube
         self._observer = observer
         self._written: dict[ClusterKey, _Written] = {}
+        self._crd_warnings: dict[ClusterKey, str] = {}
         self._large_writes = WeakValueDictionary[str, asyncio.Lock]()  # by namespace
 
     async def write(self, key: ClusterKey, resource: Object, status: Mapping[str, Any]) -> bool:
@@ -65,7 +70,31 @@ class Statuses:
             )
         self._observer.learn(answer)
         status: Mapping[str, Any] = answer.get("status") or {}
+        self._note_dropped(key, sorted(set(_dropped(patch, status, "status"))))
         return status
+
+    def crd_warning(self, key: ClusterKey) -> str:
+        """Return which fields the API server dropped from the last write, with the remedy."""
+        return self._crd_warnings.get(key, "")
+
+    def _note_dropped(self, key: ClusterKey, fields: list[str]) -> None:
+        before = self._crd_warnings.pop(key, "")
+        if not fields:
+            return
+        text = self._crd_warnings[key] = (
+            f"the CRD is older than the operator, and lacks {', '.join(fields)}: apply"
+            " manifests/crd.yaml of the operator's version"
+        )
+        if text != before:
+            place = {"namespace": key.namespace, "cluster": key.name}
+            event(
+                _log,
+                "status is incomplete",
+                level=logging.WARNING,
+                error=None,
+                reason=text,
+                **place,
+            )
 
     def _turn(self, key: ClusterKey, resource: Object) -> AbstractAsyncContextManager[None]:
         """Return the lock that a write needs. `kube.decoding` leaves only large items as text."""
@@ -76,8 +105,22 @@ class Statuses:
     def forget(self, key: ClusterKey) -> None:
         """Drop the state of a deleted PartiCluster."""
         self._written.pop(key, None)
+        self._crd_warnings.pop(key, None)
         self.ownership.forget(key)
         self._observer.forget(key)
+
+
+def _dropped(sent: object, stored: object, path: str) -> Iterator[str]:
+    """Yield the paths of the fields that were sent, but are not stored."""
+    if isinstance(sent, Mapping) and isinstance(stored, Mapping):
+        for name, value in sent.items():
+            if name in stored:
+                yield from _dropped(value, stored[name], f"{path}.{name}")
+            elif value is not None:
+                yield f"{path}.{name}"
+    elif isinstance(sent, list) and isinstance(stored, list):
+        for pair in zip(sent, stored, strict=False):
+            yield from _dropped(*pair, f"{path}[]")
 
 
 def _merge_patch(before: Mapping[str, Any], after: Mapping[str, Any]) -> dict[str, Any]:

@@ -358,7 +358,7 @@ def lacks(resource: Mapping[str, Any], pods: list[Document]) -> str:
         f"{want} ready pods": len(well) == want == status.get("readyReplicas"),
         "no ending pod": not any(map(is_ending, pods)),
         f"{want} members": len(status.get("members", [])) == want,
-        "a leader": bool(status.get("leader")),
+        "a leader": any(row["leader"] for row in status.get("members", [])),
         "owners": partitions.get("owned") == resource["spec"]["partitions"],
         "no moves": partitions.get("moving") == 0,
         f"balance: {owned}": even or "items" in resource["spec"],  # items are placed by weight

@@ -156,6 +156,7 @@ SITUATIONS: dict[EventReason, Observed] = {
         status=status(members=[{"memberID": f"{102:016x}", "lostSince": ago(LONG_MS)}]),
     ),
     EventReason.MEMBER_REPLACED: quiet(members=[member(0), member(1)], sidecars=REMOVED),
+    EventReason.LEADER_UNREACHABLE: quiet(view=False, sidecars={}),
     EventReason.QUORUM_LOST: quiet(view=False, sidecars=ALONE, status=status(**LEADERLESS)),
     EventReason.QUORUM_RESTORED: quiet(status=status(forcedQuorum=FORCED)),
     EventReason.QUORUM_FORCED: quiet(
@@ -163,7 +164,12 @@ SITUATIONS: dict[EventReason, Observed] = {
     ),
 }
 # Reasons that `plan` never emits: they come from `refuse` and from the `Reconciler`.
-ELSEWHERE = {EventReason.INVALID_SPEC, EventReason.ACTION_FAILED, EventReason.ANOTHER_OPERATOR}
+ELSEWHERE = {
+    EventReason.INVALID_SPEC,
+    EventReason.ACTION_FAILED,
+    EventReason.ANOTHER_OPERATOR,
+    EventReason.CRD_OUTDATED,
+}
 
 
 def made(seen: Observed) -> Plan:

@@ -158,6 +158,9 @@ SITUATIONS: dict[str, Observed] = {
     "a worker has died, and its container keeps running": without_worker(WorkerHistory(lost=True)),
     "the members elect another leader": silent(MOMENT_MS, sidecars=LEADERLESS),
     "no majority for half a minute": silent(LONG_MS, sidecars=LEADERLESS),
+    "the leader has not answered the operator for half a minute": silent(
+        LONG_MS, sidecars={"orders-1": sidecar(1)}
+    ),
     "the operator has reached no sidecar for half a minute": silent(LONG_MS, sidecars={}),
     "paused in the middle of a roll": rolling(
         pod(0, revision="old"), pod(1), pod(2), spec={"paused": True}

@@ -21,6 +21,7 @@ from tests.parti_operator.plan.observations import (
     member,
     pod,
     quiet,
+    sidecar,
 )
 
 
@@ -131,10 +132,32 @@ def test_a_template_that_is_being_written_is_progress() -> None:
 def test_the_members_are_kept_while_there_is_no_leader() -> None:
     before = status_of(quiet())
     status = status_of(quiet(view=False, sidecars={}, status=before))
-    assert "leader" not in status
+    assert status["leader"] == "orders-0"
     assert [row["leader"] for row in status["members"]] == [False] * 3
     assert status["partitions"] == before["partitions"]
     assert conditions(status)["Rebalancing"] == ("Unknown", "NoLeader")
+
+
+@pytest.mark.parametrize(("followed", "leader"), [(100, "orders-0"), (102, "orders-2"), (0, None)])
+def test_a_silent_leader_is_the_one_that_the_others_follow(
+    followed: int, leader: str | None
+) -> None:
+    sidecars = {"orders-1": sidecar(1, leader=followed)}
+    seen = quiet(view=False, sidecars=sidecars, status=status_of(quiet()))
+    assert status_of(seen).get("leader") == leader
+
+
+def test_a_lasting_silence_gets_an_event_with_the_leaders_error() -> None:
+    errors = {"orders-0": "refused", "orders-2": "DEADLINE_EXCEEDED"}
+    sidecars = {"orders-1": sidecar(1, leader=102)}
+    seen = quiet(view=False, sidecars=sidecars, sidecar_errors=errors, status=status_of(quiet()))
+    first = plan(seen, NOW_MS)
+    assert first.events == ()
+    later = plan(replace(seen, status=first.status), NOW_MS + 30_000)
+    [event] = later.events
+    assert (event.reason, event.warning) == ("LeaderUnreachable", True)
+    assert "orders-2: DEADLINE_EXCEEDED" in event.message
+    assert event.message in [row["message"] for row in later.status["conditions"]]
 
 
 def test_lost_since_is_stable_while_a_member_is_lost() -> None:

@@ -4,12 +4,14 @@ import asyncio
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from parti_operator.actions import ApplyChild, ClearAnnotation, EvictPod
+from parti_operator.admin_client import SidecarsSeen
 from parti_operator.kube.api import EVENT, PARTI_CLUSTER, SERVICE, Object
 from parti_operator.kube.cache import Cache, ClusterKey
 from parti_operator.metrics import Metrics
@@ -24,12 +26,13 @@ from parti_operator.reconcile.fleet import Fleet
 from parti_operator.reconcile.observe import Observer
 from parti_operator.reconcile.queue import RequeueMs
 from parti_operator.reconcile.reconciler import (
+    CRD_AGAIN_MS,
     FAST_POLL_MS,
     FAST_POLL_WINDOW_MS,
     PassFailedError,
     Reconciler,
 )
-from parti_operator.reconcile.statuses import Statuses, _merge_patch
+from parti_operator.reconcile.statuses import Statuses, _dropped, _merge_patch
 from parti_operator.spec import InvalidSpecError
 from parti_operator.spec.problems import Problem
 from tests.parti_operator.defaults import SIDECAR_IMAGE, particluster
@@ -65,7 +68,7 @@ class _Fixture:
         self.plan = Plan((), _STATUS, (), 60_000)
         self.bug: Exception | None = None
         self.now_ms = 1_000
-        sidecars = MemorySidecars()
+        sidecars = self.sidecars = MemorySidecars()
         observer = Observer(
             self.kube,
             self.cache,
@@ -280,22 +283,59 @@ def test_a_status_is_not_written_over_a_newer_version() -> None:
     assert fixture.status() is None
 
 
-def test_fields_that_the_api_server_drops_are_not_rewritten() -> None:
-    fixture = _fixture()
+def _drop(fixture: _Fixture, field: str) -> None:
+    """Make the API server drop a field of the status, as under an older CRD."""
     merge = fixture.kube.merge
 
     async def dropping(*where: Any, subresource: str = "") -> Object:
         answer = await merge(*where, subresource=subresource)
-        fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"status": {"unknown": None}})
+        fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"status": {field: None}})
         found = fixture.kube.find(PARTI_CLUSTER, "shop", "orders")
         assert found is not None
         return {**answer, "status": found["status"]}
 
     fixture.kube.merge = dropping  # type: ignore[method-assign,assignment]
+
+
+def test_a_claim_that_the_crd_cannot_store_is_reported_and_retried_slowly(caplog) -> None:
+    fixture = _Fixture()
+    fixture.kube.put(particluster())
+    _drop(fixture, "operator")
+    assert [fixture.run(), fixture.run()] == [CRD_AGAIN_MS] * 2
+    [event] = fixture.kube.all(EVENT)
+    assert (event["reason"], "status.operator:" in event["message"]) == ("CrdOutdated", True)
+    assert caplog.messages == ["status is incomplete"]
+    del fixture.kube.merge  # the CRD is updated
+    fixture.run()
+    fixture.run()
+    assert (fixture.status(), fixture.statuses.crd_warning(ORDERS)) == (_STATUS, "")
+
+
+def test_dropped_fields_are_found_in_lists_and_a_deletion_is_none() -> None:
+    sent = {"gone": None, "members": [{"name": "a", "new": 0}], "roll": {"new": {"a": 1}}}
+    stored = {"members": [{"name": "a"}], "roll": {}, "other": 1}
+    assert [*_dropped(sent, stored, "status")] == ["status.members[].new", "status.roll.new"]
+
+
+def test_the_error_of_a_sidecar_is_observed_and_logged_once(caplog) -> None:
+    caplog.set_level("INFO", "parti_operator.reconcile.observe")
+    fixture = _fixture()
+    fixture.sidecars.observe = AsyncMock(return_value=SidecarsSeen(errors={"orders-0": "late"}))
+    fixture.plan = replace(fixture.plan, needs_live_read=True)
+    fixture.run()
+    fixture.run()
+    assert [each.sidecar_errors for each in fixture.observations] == [{"orders-0": "late"}] * 4
+    assert caplog.messages == ["sidecar does not answer"]
+
+
+def test_fields_that_the_api_server_drops_are_not_rewritten() -> None:
+    fixture = _fixture()
+    _drop(fixture, "unknown")
     fixture.plan = replace(fixture.plan, status={**_STATUS, "unknown": "x"})
     for _ in range(3):
         fixture.run()
     assert fixture.kube.calls["merge", "particlusters"] == 1
+    assert fixture.reasons() == ["CrdOutdated"]
     fixture.kube.edit(PARTI_CLUSTER, "shop", "orders", {"status": {"phase": "Faked"}})
     fixture.run()
     assert fixture.status() == _STATUS

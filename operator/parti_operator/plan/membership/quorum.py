@@ -30,6 +30,7 @@ from parti_operator.plan.model.timestamps import as_text
 from parti_operator.plan.model.values import Event
 
 LOST_AFTER_MS = 30_000  # time without a leader; an election takes a second or two
+ERROR_CHARS_MAX = 300
 # The condition reason for members that started from a copy of another member's disk.
 RESTORED_COPY = "RestoredCopy"
 
@@ -100,10 +101,10 @@ def _without_leader(state: ClusterState) -> Quorum:
     with_state = [s for s in state.observed.sidecars.values() if s.cluster_id]
     if any(sidecar.leader for sidecar in with_state):
         text = "the members' leader does not answer the operator"
-        return Quorum("Unknown", "LeaderUnreachable", text)
+        return Quorum("Unknown", "LeaderUnreachable", text + _why_silent(state))
     if not with_state:
         text = "no member of the cluster answers the operator"
-        return Quorum("Unknown", "NobodyAnswers", text)
+        return Quorum("Unknown", "NobodyAnswers", text + _why_silent(state))
     if state.is_copy:
         text = (
             f"the disks are copies from cluster {state.cluster_id}, which may still run elsewhere,"
@@ -120,6 +121,30 @@ def _without_leader(state: ClusterState) -> Quorum:
     text = f"{len(with_state)} members answer and cannot elect a leader. {advice}"
     event = Event(EventReason.QUORUM_LOST, text, warning=True)
     return Quorum("False", "QuorumLost", text, events=(event,), leaderless_since=since)
+
+
+def last_known_leader(state: ClusterState) -> str | None:
+    """Return the leader's pod while there is no view; None if the members report no leader."""
+    answering = [each for each in state.observed.sidecars.values() if each.cluster_id]
+    leaders = {f"{each.leader:016x}" for each in answering if each.leader}
+    if answering and not leaders:
+        return None
+    named = (
+        row["name"] for row in state.status.get("members", ()) if row.get("memberID") in leaders
+    )
+    return next(named, None) if answering else state.status.get("leader")
+
+
+def _why_silent(state: ClusterState) -> str:
+    """Return the error of one pod, preferably the leader's. A list would change with each pass."""
+    errors, leader = state.observed.sidecar_errors, last_known_leader(state)
+    if not errors:
+        return ""
+    pod = leader if leader is not None and leader in errors else min(errors)
+    return (
+        f" ({pod}: {errors[pod][:ERROR_CHARS_MAX]}). Check that its sidecar runs and has enough"
+        f" CPU, and that the operator can reach its port {names.ADMIN_PORT}"
+    )
 
 
 def _node_advice(state: ClusterState) -> str:

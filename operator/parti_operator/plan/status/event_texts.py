@@ -20,7 +20,7 @@ from parti_operator.observed import Intent
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.pod_problems import LISTED_MAX, failing_pods
 from parti_operator.plan.model.values import Event
-from parti_operator.plan.status.conditions import message_of, was_paused
+from parti_operator.plan.status.conditions import is_silence_short, message_of, was_paused
 from parti_operator.plan.status.findings import Findings
 from parti_operator.plan.status.missing_workers import worker_events
 from parti_operator.plan.status.spec_warnings import spec_warnings
@@ -33,6 +33,9 @@ def events_of(
     events = list(warning_events(state))
     if was_paused(state.status):
         events.append(Event(EventReason.RESUMED, "reconciliation has resumed"))
+    is_unreachable = found.quorum.reason in ("LeaderUnreachable", "NobodyAnswers")
+    if is_unreachable and not is_silence_short(state):
+        events.append(Event(EventReason.LEADER_UNREACHABLE, found.quorum.message, warning=True))
     of_actions = (replace(event, action=a) for a in actions if (event := _of_action(state, a)))
     lost = (Event(EventReason.MEMBER_LOST, t, warning=True) for t in found.replacing.lost)
     parts = (

@@ -1,7 +1,7 @@
 """Build the whole status of a PartiCluster from one observation. Pure.
 
-Without a leader, fields keep their last known values, except that no member is shown as leader. The
-status of an idle cluster never changes, because it has no counters or running clocks.
+Without a leader, fields keep their last known values, except that no member's row shows it as
+leader. The status of an idle cluster never changes, because it has no counters or running clocks.
 """
 
 from typing import Any
@@ -10,6 +10,7 @@ from parti_common.kube.quantities import amount
 from parti_operator import names
 from parti_operator.names import ConditionType
 from parti_operator.observed import MemberSeen
+from parti_operator.plan.membership.quorum import last_known_leader
 from parti_operator.plan.membership.replacing import lost_since
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.timestamps import as_text
@@ -110,6 +111,7 @@ def _of_view(state: ClusterState) -> dict[str, Any]:
         kept = {name: state.status.get(name) for name in ("partitions", "term", "version", "level")}
         return {
             **kept,
+            "leader": last_known_leader(state),
             "members": _without_leader(state),
             "rebalance": state.status.get("rebalance"),
         }
