@@ -77,6 +77,7 @@ async def test_a_restore_is_reported_and_undoes_states_and_answers(
         assert await box.entity(Counter, "a", call_id="z").add() == 3
         assert box.worker.entity_counts.lost_commits == lost
     assert f"lost at least {lost} confirmed commits" in caplog.text
+    assert "the database has lost commits" in caplog.text
 
 
 @pytest.mark.slow

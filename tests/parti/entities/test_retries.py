@@ -51,6 +51,8 @@ async def test_a_partition_that_cannot_be_reloaded_is_logged(box, store, caplog)
     await until(lambda: "cannot reload partition" in caplog.text)
     turn.cancel()
     await asyncio.wait({turn})
+    assert caplog.text.count("another worker has taken the partition under epoch 99") == 2
+    assert not any(word in caplog.text for word in ("lost", "adopt", "reset"))
 
 
 async def test_a_subscription_that_keeps_being_interrupted_is_logged(monkeypatch, caplog):

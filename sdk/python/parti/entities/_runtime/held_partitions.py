@@ -103,11 +103,17 @@ class HeldPartitions:
             held.receipts.clear()
             self._memory.drop(held)
 
-    def reload(self, held: HeldPartition, why: str) -> None:
-        """Drop a partition from memory, and try to take it again in the background."""
+    def reload(self, held: HeldPartition, why: str, *, is_fenced: bool = False) -> None:
+        """Drop a partition from memory, and try to take it again in the background.
+
+        With `is_fenced`, the log gets the cause that the stored fence shows.
+        """
         if not held.dropped:
             partition = held.fence.partition
-            self._common.warn("reload", f"reloading partition {partition}: {why}")
+            if is_fenced:  # in its own task, because the partition's release ends the retake
+                self._common.spawn(self._log_rejection(held.fence, why))
+            else:
+                self._common.warn("reload", f"reloading partition {partition}: {why}")
             self.release(partition)
             self._unavailable[partition] = why
             self._retaking[partition] = self._common.spawn(self._retake(held.fence))
@@ -131,14 +137,32 @@ class HeldPartitions:
         stored = {fence[:2]: fence for fence in found}
         for held, fence in confirmed.items():
             if not _is_current(stored.get(fence[:2]), fence):
-                self.reload(held, "the database has a later owner or has lost commits")
+                self.reload(held, self._why_stale(found, fence))
+
+    async def _log_rejection(self, fence: Fence, why: str) -> None:
+        with contextlib.suppress(DatabaseUnavailableError):  # which is logged
+            why = f"{why}: {self._why_stale(await self._fences.ask(fence), fence)}"
+        self._common.warn("reload", f"reloading partition {fence.partition}: {why}")
+
+    def _why_stale(self, found: list[Fence], confirmed: Fence) -> str:
+        """Return why the database no longer accepts what this worker holds of a partition."""
+        stored = next((one for one in found if one[:2] == confirmed[:2]), None)
+        if stored is None:
+            return "the partition's fence is gone, as after a split, `adopt` or a restore"
+        if stored.epoch > confirmed.epoch:
+            return _taken_over(stored, confirmed)
+        if stored.token in self._unanswered:
+            return "an earlier attempt to take the partition has arrived late"
+        if not _is_current(stored, confirmed):
+            return "the database has lost commits"
+        return "a saved state or tell was changed by something other than this worker"
 
     async def _retake(self, fence: Fence) -> None:
         """Take a partition again, and report the commits that the database has lost.
 
         Only a successful take shows that another stored fence was not that of a later owner.
         """
-        found = None
+        found, later = None, list[Fence]()
         while True:
             try:
                 if found is None:  # read it only once, because a take overwrites it
@@ -146,10 +170,15 @@ class HeldPartitions:
                 await self.take(*fence[:3])
                 break
             except (DatabaseUnavailableError, FencedError) as error:
-                self._unavailable[fence.partition] = str(error)
-                self._common.warn("retake", f"cannot reload partition {fence.partition}: {error}")
                 if isinstance(error, FencedError):
+                    later += [
+                        x for x in found or () if x[:2] == fence[:2] and x.epoch > fence.epoch
+                    ]
                     found = []
+                # The refusal's remedies are for a new cluster, and harmful after a mere move.
+                why = _taken_over(later[0], fence) if later else str(error)
+                self._unavailable[fence.partition] = why
+                self._common.warn("retake", f"cannot reload partition {fence.partition}: {why}")
             await asyncio.sleep(limits.RETAKE_PAUSE_S)
         # A missing fence shows no loss, because `adopt` deletes all of them.
         stored = next((one for one in found if one[:2] == fence[:2]), fence)
@@ -202,6 +231,13 @@ def _lost_commits(stored: Fence, confirmed: Fence) -> int:
         return 0
     behind = confirmed.token - stored.token
     return behind if 0 < behind < _COMMITS_MAX else 1  # the take itself is lost
+
+
+def _taken_over(stored: Fence, confirmed: Fence) -> str:
+    return (
+        f"another worker has taken the partition under epoch {stored.epoch}, as when this one was "
+        f"frozen or cut off during epoch {confirmed.epoch}"
+    )
 
 
 def _refusal(fence: Fence, taken: Taken, cluster_id: str) -> str:
