@@ -328,7 +328,9 @@ def test_dev_commands_manage_a_cluster_that_another_program_started(cluster: Dev
     assert '"state": "running"' in dev(directory, "status", "-o", "json")
     assert "the worker of m1 is frozen" in dev(directory, "pause", "m1", "--only", "worker")
     assert dev(directory, "resume", "m1") == "m1 is resumed\n"
+    assert "no worker" not in dev(directory, "status"), "its process runs"
     assert "the worker of m1 is dead" in dev(directory, "kill", "m1", "--only", "worker")
+    assert '"state": "no worker"' in dev(directory, "status", "-o", "json")
     cluster.files.log("m1", "sidecar").write_text("one\ntwo\nthree\n")
     assert dev(directory, "logs", "m1", "-n", "2") == "two\nthree\n"
     assert dev(directory, "down", "--wipe") == "stopped m1, m2\n"
