@@ -23,6 +23,7 @@ class ProblemKind(StrEnum):
     NO_LEASE = "no lease"
     NO_OWNER = "no owner"
     NO_WORKER = "no worker"
+    DRAINED = "drained"
     UNHEALTHY = "unhealthy"
     DATABASE = "database fails"
     CALLS = "calls fail"

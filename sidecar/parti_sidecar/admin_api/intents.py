@@ -8,6 +8,7 @@ log, because a change whose caller has given up may still commit.
 import asyncio
 from typing import Final
 
+from parti_common.text.problems import ProblemKind, has_problem
 from parti_shard.errors import Reason, refuse
 from parti_shard.ids import LogIndex, MemberId
 from parti_shard.member.member import Member
@@ -16,6 +17,7 @@ from parti_shard.senders import is_sender
 from parti_shard.state_machine.commands import Intent, Require, SetIntent
 from parti_shard.state_machine.table import Table
 from parti_sidecar.running.sidecar import RunningSidecar
+from parti_sidecar.traffic.survey import Survey
 
 # How long a new leader waits for the members' first reports, before it decides without them.
 REPORTS_WAIT_S: Final = 3.0
@@ -27,8 +29,9 @@ _NO_CHANGE: Final = Require(LogIndex(1 << 60))
 class IntentChanges:
     """The leader's changes of intents, one at a time."""
 
-    def __init__(self, sidecar: RunningSidecar) -> None:
+    def __init__(self, sidecar: RunningSidecar, survey: Survey) -> None:
         self._sidecar = sidecar
+        self._survey = survey
         self._turn = asyncio.Lock()
 
     async def apply(self, command: SetIntent, expected_config_index: int, *, force: bool) -> None:
@@ -52,6 +55,8 @@ class IntentChanges:
             judged = leader.coordinator.judge_now()
             standings = {member: standing for member, (standing, _) in judged.items()}
             if not is_last_to_serve(leaving, standings):
+                if _is_last_in_service(leaving, leader.table) and await self._needs_workers():
+                    break
                 return ""
             if Standing.UNHEARD not in standings.values() or now_s() >= until_s:
                 break
@@ -69,11 +74,28 @@ class IntentChanges:
             f" member, or use `parti {command.intent.name.lower()} --force`"
         )
 
+    async def _needs_workers(self) -> bool:
+        """Return whether the cluster is used for more than its store."""
+        if any(self._leader().table.epoch):
+            return True
+        members = (await self._survey.cluster()).members
+        return any(has_problem(each, ProblemKind.NO_OWNER) for each in members)
+
     def _leader(self) -> Member:
         member = self._sidecar.member
         if member is None or not member.is_leader:
             refuse(Reason.NO_LEADER, "this member does not lead any more")
         return member
+
+
+def _is_last_in_service(leaving: MemberId, table: Table) -> bool:
+    """Return whether no other member would serve, even if all workers were repaired."""
+    in_service = [
+        member
+        for member, record in table.members.items()
+        if record.session and record.intent < Intent.DRAIN and not record.router_only
+    ]
+    return in_service == [leaving]
 
 
 def _check_others_stay(leaving: MemberId, table: Table) -> None:

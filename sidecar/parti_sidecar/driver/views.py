@@ -11,7 +11,7 @@ from parti_sidecar.metrics.exposition import MemberReading, StoreReading
 from parti_sidecar.metrics.feeds import feeds_of
 from parti_sidecar.metrics.items import items_by_set, unserved_items
 from parti_sidecar.metrics.meters import TableMeter
-from parti_sidecar.running.member_states import has_lost_worker, is_ready, raft_role
+from parti_sidecar.running.member_states import is_ready, misses_worker, raft_role
 
 
 def cluster_page(member: Member | None, name: str, state: str, now_ms: int) -> ClusterPage:
@@ -34,15 +34,16 @@ def cluster_page(member: Member | None, name: str, state: str, now_ms: int) -> C
         partitions_revoking=table.phase.count(Phase.REVOKING) + len(table.announced),
         members=tuple(_row(member, each, record) for each, record in table.members.items()),
         pins=tuple(
-            PinRow(partition, member_name(table, each), member_name(table, table.owner[partition]))
-            for partition, each in table.pins.items()
+            PinRow(each, table.pinned_name(each), member_name(table, table.owner[each]))
+            for each in (*table.pins, *table.waiting_pins)
         ),
     )
 
 
 def _row(member: Member, each: MemberId, record: MemberRecord) -> MemberRow:
-    if record.intent:
-        state = record.intent.name.lower()
+    intent = record.intent.name.lower() if record.intent else ""
+    if intent:
+        state = intent
     elif not record.session:
         state = "no session"
     # Only the leader knows whether another member has a worker.
@@ -59,6 +60,7 @@ def _row(member: Member, each: MemberId, record: MemberRecord) -> MemberRow:
         state=state,
         partitions_owned=member.table.owner.count(each),
         has_session=bool(record.session),
+        intent=intent,
     )
 
 
@@ -103,7 +105,7 @@ def reading(
         failing_links=failing_links,
         detours=tuple((detours or {}).items()),
         shed=_shed(member),
-        worker_missing=has_lost_worker(member),
+        worker_missing=misses_worker(member),
         unhealthy_check=member.router.health.unhealthy_check(now_ms),
         unhealthy_failovers=member.router.health.failovers,
         disk_stalled_ms=member.disk.stalled_ms,

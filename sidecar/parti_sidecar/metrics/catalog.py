@@ -404,7 +404,7 @@ GATE = (
     ),
     gauge(
         "parti_worker_missing",
-        "1 while no application process is attached, if one was attached before.",
+        "1 while no application process is attached, if this member has had one before.",
         of_member(lambda member: int(member.worker_missing)),
     ),
     gauge(

@@ -8,15 +8,17 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Final
 
+from parti_common.formats.items import PREFIX as ITEMS_PREFIX
 from parti_common.text.problems import CPU_SHORTAGE, ProblemKind, link_text
 from parti_proto import admin_pb2
 from parti_shard.ids import NO_MEMBER
 from parti_shard.member.member import Member
 from parti_shard.messages.recent_calls import RecentCalls
+from parti_shard.state_machine.commands import Intent
 from parti_sidecar.metrics.entities import EntityMeter
 from parti_sidecar.metrics.feeds import feeds_of
 from parti_sidecar.metrics.loop_lag import LoopLagProbe
-from parti_sidecar.running.member_states import has_lost_worker
+from parti_sidecar.running.member_states import misses_worker
 from parti_sidecar.running.sidecar import RunningSidecar
 from parti_sidecar.running.worker_health import unhealthy_text, worker_health
 from parti_sidecar.traffic.meter import PERIODS_KEPT
@@ -24,6 +26,7 @@ from parti_sidecar.traffic.meter import PERIODS_KEPT
 PROBLEMS_MAX: Final = 16  # per member, so that the reports of a large cluster fit into one reply
 TEXT_CHARS_MAX: Final = 400
 FEEDS_FRESH_MS: Final = 2_000  # reading the checkpoints of many partitions takes long
+DEMAND_MS: Final = 60_000  # how long a message shows that a cluster needs workers
 CALLS_WINDOW_S: Final = 10
 FAILURES_MIN: Final = 3  # in that window; fewer are no problem, however few calls there were
 FAILED_PERCENT_MAX: Final = 1  # as in the alerts
@@ -50,17 +53,40 @@ def failing_calls(recent: RecentCalls, now_ms: int) -> str:
     return ""
 
 
-def _problems_of_worker(member: Member) -> Iterator[_Found]:
-    table = member.table
-    # A cluster without any epoch never had a worker, and may only be used for its store.
-    # A restore or a forced quorum advances all epochs, so after one that is unknown.
-    is_unserved = not any(table.owner) and any(table.epoch)
-    record = table.members.get(member.me)
-    is_meant_to_own = record is not None and not record.router_only
-    if has_lost_worker(member):
-        yield ProblemKind.NO_WORKER, "no worker: the application has gone and is not back"
-    elif is_unserved and is_meant_to_own and not member.router.worker_attached:
-        yield ProblemKind.NO_WORKER, "no worker: the application has not attached since the start"
+class Demand:
+    """Tells whether a cluster needs workers, because some clusters serve only their store."""
+
+    def __init__(self, *, has_server: bool) -> None:
+        self._has_server = has_server  # the settings name an HTTP worker or a gateway's server
+        self._accepted = 0
+        self._until_ms = 0
+
+    def exists(self, member: Member, now_ms: int) -> bool:
+        """Return whether the cluster has or had workers or items, or has lately got messages."""
+        stats = member.router.stats
+        if stats.accepted != self._accepted or stats.parked_messages:
+            self._accepted, self._until_ms = stats.accepted, now_ms + DEMAND_MS
+        # A restore or a forced quorum advances all epochs, so such a cluster always counts.
+        return (
+            self._has_server
+            or now_ms < self._until_ms
+            or stats.workers_attached > 0
+            or any(member.table.epoch)
+            or bool(member.store.page(ITEMS_PREFIX, None, 1).items)
+        )
+
+
+def problems_of_worker(member: Member, demand: Demand, now_ms: int) -> Iterator[_Found]:
+    """Yield the problems that keep this member, or the whole cluster, from serving."""
+    is_unserved = not any(member.table.owner) and demand.exists(member, now_ms)
+    record = member.table.members.get(member.me)
+    is_needed = is_unserved and record is not None and not record.router_only
+    if misses_worker(member) or (is_needed and not member.router.worker_attached):
+        has_gone = member.router.stats.workers_attached > 0
+        why = "has gone and is not back" if has_gone else "has not attached since the start"
+        yield ProblemKind.NO_WORKER, f"no worker: the application {why}"
+    if is_needed and record is not None and record.intent is Intent.DRAIN:
+        yield ProblemKind.DRAINED, "drained, so it takes no partitions: see `parti uncordon`"
     if is_unserved:
         yield ProblemKind.NO_OWNER, "no partition has an owner, so no message is served"
 
@@ -74,7 +100,9 @@ class OwnProblems:
         entities: EntityMeter,
         failing_links: Callable[[], dict[str, str]],
         loop: LoopLagProbe,
+        demand: Demand,
     ) -> None:
+        self._demand = demand
         self._sidecar = sidecar
         self._loop = loop
         self._entities = entities
@@ -104,7 +132,7 @@ class OwnProblems:
             yield ProblemKind.NO_LEADER, text
         if not member.lease_remaining_ms(self._sidecar.now_ms()):
             yield ProblemKind.NO_LEASE, "no lease: no leader has confirmed it lately"
-        yield from _problems_of_worker(member)
+        yield from problems_of_worker(member, self._demand, self._sidecar.now_ms())
         yield from self._problems_of_work(member)
 
     def _problems_of_work(self, member: Member) -> Iterator[_Found]:

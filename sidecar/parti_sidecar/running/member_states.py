@@ -41,9 +41,15 @@ def why_not_ready(member: Member | None, now_ms: int) -> tuple[str, ...]:
     return tuple(missing)
 
 
-def has_lost_worker(member: Member) -> bool:
-    """Return whether a worker was attached before but none is now. Some members never have one."""
-    return member.router.stats.workers_attached > 0 and not member.router.worker_attached
+def misses_worker(member: Member) -> bool:
+    """Return whether a worker was attached before but none is now. Some members never have one.
+
+    The table tells about the time before this process started.
+    """
+    record = member.table.members.get(member.me)
+    has_owned = record and not record.router_only and record.name in member.table.owner_names
+    had_worker = member.router.stats.workers_attached > 0 or bool(has_owned)
+    return had_worker and not member.router.worker_attached
 
 
 def departure_of(

@@ -29,6 +29,7 @@ class Leader:
         self.harness, self.driver, self.member = harness, run.driver, run.member
         calls = SimpleNamespace(leads_here=lambda _context: True)
         self._service = AdminService(self.driver, None, calls, "", None)
+        self.survey = self._service._survey
 
     async def attach_workers(self, *members) -> None:
         for each in map(self.harness.runs.get, members):
@@ -85,8 +86,22 @@ async def test_a_cordoned_member_can_take_over_but_one_without_a_worker_cannot(l
     assert not await leader.ask(1, DRAIN)
 
 
-async def test_members_that_serve_nothing_can_all_be_drained(leader):
+async def test_members_that_serve_only_their_store_can_all_be_drained(leader):
     assert [await leader.ask(each, DRAIN) for each in (1, 2)] == ["", ""]
+
+
+@pytest.mark.parametrize("has_served", [True, False])
+async def test_the_last_drain_is_refused_while_all_workers_are_down(leader, has_served):
+    if has_served:
+        for run in leader.harness.runs.values():
+            run.member.table.skip_epochs(1)
+    else:
+        unserved = admin_pb2.Health(problems=[admin_pb2.Problem(kind="no owner")])
+        leader.survey.own_health = lambda: unserved
+    assert not await leader.ask(1, DRAIN)
+    assert "m2 is the last" in await leader.ask(2, DRAIN)
+    assert not await leader.ask(1, DRAIN), "a repeat changes nothing"
+    assert not await leader.ask(2, DRAIN, force=True)
 
 
 async def test_of_two_concurrent_drains_one_is_refused(leader):

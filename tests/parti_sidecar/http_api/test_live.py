@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from parti_common.text.escapes import visible
 from parti_common.text.problems import unanswered
 from parti_proto import admin_pb2
 from parti_server.http.exchange import HttpRequest, HttpResponse
@@ -15,7 +16,7 @@ from parti_shard.state_machine.commands import Cause, Split
 from parti_shard.state_machine.history import Change, PartitionChange
 from parti_sidecar.config.settings import PageControls, SidecarConfig
 from parti_sidecar.http_api.live.cluster_page import ClusterPage, MemberRow
-from parti_sidecar.http_api.live.lookup import Lookup
+from parti_sidecar.http_api.live.lookup import Lookup, Search, readings
 from parti_sidecar.http_api.live.markup import parts
 from parti_sidecar.http_api.live.moves import LastMoves
 from parti_sidecar.http_api.live.partition_map import partition_map
@@ -224,3 +225,18 @@ def test_the_page_blames_a_dead_member_and_not_the_links_to_it(has_session, owne
     assert (shown["members"].count("badge bad"), "are served" in shown["problems"]) == (red, served)
     assert all((each["text"] in shown["problems"]) == has_session for each in link["problems"])
     assert traffic.members[0].health.problems, "other readers still get the link's error"
+
+
+@pytest.mark.parametrize(
+    "key", [b"a\nb", b"k" * 103, b"\xff\x00", b"\x9b", "\x9b\u202e\U000e0041".encode(), rb"C:\new"]
+)
+def test_a_key_that_is_copied_from_the_page_is_among_readings_with_different_titles(key) -> None:
+    found = [(title, request.key) for title, request in readings(Search(visible(key)))]
+    assert key in dict(found).values()
+    assert len(dict(found)) == len(found)
+    assert [request.key for _, request in readings(Search(key=key))] == [key]
+
+
+@pytest.mark.parametrize("text", [r"\x41", r"\ud800", r"\Uffffffff", "a\\"])
+def test_an_escape_that_the_page_never_shows_is_read_as_typed(text) -> None:
+    assert [request.key for _, request in readings(Search(text))] == [text.encode()]

@@ -14,6 +14,7 @@ class MemberRow(msgspec.Struct, frozen=True):
     state: str  # ready, no worker, draining, no session, ...
     partitions_owned: int
     has_session: bool = True
+    intent: str = ""  # cordon, drain or remove
 
 
 class PinRow(msgspec.Struct, frozen=True):

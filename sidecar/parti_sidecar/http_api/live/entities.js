@@ -1,6 +1,6 @@
 // The section on entities. Keys and states are the application's data, so they are only set as text.
 import { visible, visibleJson } from "./escapes.js";
-import { post } from "./shared.js";
+import { post, spanText } from "./shared.js";
 
 const RETRY_S = 3; // the worker may attach after the page has loaded
 
@@ -8,7 +8,8 @@ const element = (id) => document.getElementById(`entity-${id}`);
 const create = (tag, properties) => Object.assign(document.createElement(tag), properties);
 const section = document.getElementById("entities");
 let kinds = [];
-let knownEpochs, latest;
+let knownEpochs, latest, answeredAt;
+let nextPage = null; // asks for the page after the one that is shown
 let nextSetUpAt = 0;
 let clickedKey = null; // the exact key whose escapes the key field shows, until the field is edited
 
@@ -17,10 +18,21 @@ function keyLink({ key }) {
     event.preventDefault();
     clickedKey = key;
     element("key").value = visible(key);
-    element("key").focus(); // the answer replaces this link
+    element("answer").focus({ preventScroll: true }); // the answer replaces this link
     ask("state", { key });
   };
   return create("a", { href: "#entities", textContent: visible(key), onclick });
+}
+
+// The button stays where it is, and keeps the focus, which the attribute `disabled` would take away.
+function offerPage(asking) {
+  nextPage = asking;
+  element("more").setAttribute("aria-disabled", !asking);
+}
+
+// An answer is not refreshed, because that would show up as traffic.
+function showAge() {
+  element("age").textContent = answeredAt ? `As of ${spanText(Date.now() - answeredAt)} ago` : "";
 }
 
 async function ask(action, more = {}) {
@@ -37,7 +49,9 @@ async function ask(action, more = {}) {
     element("answer").className = className;
     element("answer").replaceChildren(...children);
   };
-  element("more").hidden = !more.after;
+  offerPage(null);
+  answeredAt = undefined;
+  showAge();
   show("dim", "waiting");
   try {
     const { ok, text, value } = await post("entities", question);
@@ -48,8 +62,10 @@ async function ask(action, more = {}) {
     else if (action === "state" && value === null) show("dim", "No saved state.");
     else if (action === "keys") show("", ...value.items.flatMap((item) => [keyLink(item), "\n"]));
     else show("", visibleJson(text));
-    element("more").hidden = !(paged && value.after);
-    element("more").onclick = () => ask(action, { kind, key, after: value.after });
+    element("answer").scrollTop = 0;
+    offerPage(paged && value.after ? () => ask(action, { kind: question.kind, key: question.key, after: value.after }) : null);
+    answeredAt = Date.now();
+    showAge();
   } catch {
     if (question === latest) show("bad", action === "call" ? "outcome unknown: " : "", "the sidecar did not answer");
   }
@@ -98,6 +114,8 @@ function onEnter(field, action) {
 for (const button of section.querySelectorAll("button[value]")) button.onclick = () => ask(button.value);
 onEnter(element("key"), "state");
 onEnter(element("arguments"), "call");
+element("more").onclick = () => nextPage?.();
+setInterval(showAge, 1000);
 element("kind").onchange = listMethods;
 element("key").oninput = () => (clickedKey = null);
 document.addEventListener("live", followWorkers);

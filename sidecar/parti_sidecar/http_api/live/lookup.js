@@ -36,6 +36,12 @@ export function lookUpPartition(partition) {
   begin({ text: field.value, only_partition: true });
 }
 
+// The link's own action then scrolls to the answer.
+document.getElementById("keys").onclick = ({ target }) => {
+  if (!target.dataset.key) return;
+  field.value = target.textContent;
+  begin({ key: target.dataset.key });
+};
 form.onsubmit = (event) => {
   event.preventDefault();
   begin({ text: field.value });

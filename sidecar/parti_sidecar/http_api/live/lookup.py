@@ -13,13 +13,13 @@ from urllib.parse import unquote_to_bytes
 
 import msgspec
 
-from parti_common.text.traffic import key_text
+from parti_common.text.escapes import originals, visible
 from parti_proto import admin_pb2, app_pb2
 from parti_server.http.exchange import HttpRequest, HttpResponse, json_response
 from parti_shard.errors import PartiError
-from parti_shard.ids import NO_MEMBER, PartitionId
+from parti_shard.ids import PartitionId
 from parti_shard.leader.explain import WITHOUT_LEADER
-from parti_sidecar.app_api.table_messages import located, member_name, table_of
+from parti_sidecar.app_api.table_messages import located, table_of
 from parti_sidecar.http_api.live.controls import why_not_own_page
 from parti_sidecar.http_api.live.tags import Html, tag
 from parti_sidecar.peer_api.leader_calls import LeaderCalls
@@ -31,24 +31,35 @@ _NUMBER: Final = re.compile(r"\s*[0-9]{1,9}\s*")
 
 
 class Search(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What the page looks up. After a click on the map, `text` can only be a partition."""
+    """What the page looks up. A click on the map or on a key has only one reading."""
 
-    text: str
+    text: str = ""
     only_partition: bool = False
+    key: bytes | None = None  # in base64
 
 
 def readings(search: Search) -> Iterator[tuple[str, app_pb2.LocateRequest]]:
     """Yield the title and the request of each way to read the search."""
+    if search.key is not None:
+        yield _of_key(search.key)
+        return
     if _NUMBER.fullmatch(search.text):
         partition = int(search.text)
         yield f"Partition {partition}", app_pb2.LocateRequest(partition=partition)
     if search.only_partition:
         return
     key = search.text.encode()
-    yield f'Key "{key_text(key)}"', app_pb2.LocateRequest(key=key)
+    unescaped = [each for each in originals(search.text) if each != key]
+    for each in unescaped:
+        is_text = each == each.decode(errors="replace").encode()
+        yield _of_key(each, f" (each escape is one {'character' if is_text else 'byte'})")
+    yield _of_key(key, " (with backslashes, as typed)" if unescaped else "")
     if (decoded := unquote_to_bytes(key)) != key:
-        title = f'Key "{key_text(decoded)}" (percent-decoded, as in a URL)'
-        yield title, app_pb2.LocateRequest(key=decoded)
+        yield _of_key(decoded, " (percent-decoded, as in a URL)")
+
+
+def _of_key(key: bytes, remark: str = "") -> tuple[str, app_pb2.LocateRequest]:
+    return f'Key "{visible(key)}"{remark}', app_pb2.LocateRequest(key=key)
 
 
 class Lookup:
@@ -77,12 +88,11 @@ class Lookup:
         except PartiError as error:
             return tag("article", tag("h3", title), tag("p", error.failure.message, class_="dim"))
         state = reply.partition
-        pinned_to = table.pins.get(PartitionId(state.partition), NO_MEMBER)
         facts = {
             "Partition": state.partition,
             "Owner": reply.owner_name or "none",
             "Epoch": state.epoch,
-            "Pinned to": member_name(table, pinned_to) or "none",
+            "Pinned to": table.pinned_name(PartitionId(state.partition)) or "none",
         }
         listed = (tag("div", tag("dt", name), tag("dd", value)) for name, value in facts.items())
         return tag("article", tag("h3", title), tag("dl", *listed), tag("p", why))

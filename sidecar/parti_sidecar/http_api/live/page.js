@@ -18,6 +18,7 @@ function setState(state) {
   // The attribute `disabled` would take the focus away.
   for (const button of buttons) button.setAttribute("aria-disabled", state !== "live");
   if (state === "live") return;
+  element("served")?.remove();
   for (const claim of document.querySelectorAll("#state, #members .badge")) {
     claim.textContent = "unknown";
     claim.classList.remove("good", "warn", "bad");

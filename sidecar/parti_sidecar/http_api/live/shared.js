@@ -38,7 +38,7 @@ export function keepingControlsStill(change) {
     const { top, bottom } = element.getBoundingClientRect();
     return bottom > 0 && top < innerHeight && bottom > top;
   };
-  const candidates = ["main :is(input, select, button):focus", "#controls", "#entities"];
+  const candidates = ["main :is(input, select, button, [tabindex]):focus", "#controls", "#entities"];
   const anchor = scrollY > 0 && candidates.map((each) => document.querySelector(each)).find((each) => each && isVisible(each));
   const before = anchor && anchor.getBoundingClientRect().top;
   change();
@@ -47,3 +47,9 @@ export function keepingControlsStill(change) {
 }
 
 export const isLive = () => document.body.dataset.state === "live";
+
+// Returns a duration in its largest unit, such as "3 min".
+export function spanText(ms) {
+  const [unit, of] = [["d", 86_400_000], ["h", 3_600_000], ["min", 60_000]].find(([, of]) => ms >= of) ?? ["s", 1000];
+  return `${Math.floor(ms / of)} ${unit}`;
+}
