@@ -35,6 +35,10 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self._jumping.now_s
 
+    def skip(self, seconds: float) -> None:
+        """Advance the clock without running anything, as a blocking call does."""
+        self._jumping.now_s += seconds
+
 
 def run_virtual[Result](main: Coroutine[Any, Any, Result]) -> Result:
     """Run a coroutine to completion on virtual time and return its result."""

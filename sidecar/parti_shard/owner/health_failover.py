@@ -203,6 +203,10 @@ class HealthFailover:
         """
         if self.failure is None or self.failing_ms(now_ms) < self.failover_ms:
             return False
+        # The next check may be waiting for the worker's event loop, so a report expires.
+        known_ms = self._reported_ms + REPORT_AGE_MS_MAX - self._since_ms
+        if self.failure != NOT_CHECKED and known_ms < self.failover_ms:
+            return False
         is_busy = (
             self.failure.check == "health check"
             and self._took_ms > QUICK_MS

@@ -83,6 +83,40 @@ def test_a_check_that_hangs_fails_each_second_and_is_started_again_after_ten():
     assert round(starts[2] - starts[1], 3) == 1
 
 
+async def reports_beside_blocking_handlers(check, count, blocked_s):
+    """Return the problems and their total time, while each loop iteration takes `blocked_s`."""
+    loop = asyncio.get_running_loop()
+
+    def block():
+        loop.skip(blocked_s)
+        loop.call_soon(block)
+
+    began_s = loop.time()
+    loop.call_soon(block)
+    reports = await reports_of(check, count)
+    return [each.problem for each in reports], loop.time() - began_s
+
+
+@pytest.mark.parametrize("blocked_s", [0.1, 1, 4.5])
+@pytest.mark.parametrize("round_trips", [1, 30])
+def test_a_check_that_only_waits_for_the_event_loop_passes(blocked_s, round_trips):
+    async def check():
+        for _ in range(round_trips):
+            await asyncio.sleep(0.001)
+
+    problems, _ = run_virtual(reports_beside_blocking_handlers(check, 3, blocked_s))
+    assert problems == [""] * 3
+
+
+@pytest.mark.parametrize(("blocked_s", "within_s"), [(0.002, 1.1), (1, 300)])
+def test_a_check_that_hangs_also_fails_in_a_busy_event_loop(blocked_s, within_s):
+    problems, took_s = run_virtual(
+        reports_beside_blocking_handlers(asyncio.Event().wait, 1, blocked_s)
+    )
+    assert problems == ["no answer in time"]
+    assert took_s < within_s
+
+
 @pytest.mark.parametrize(("database_s", "named"), [(0, "health check"), (60, "database")])
 def test_a_late_function_does_not_hide_another_failed_check(database_s, named):
     async def late():

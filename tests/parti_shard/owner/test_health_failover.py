@@ -81,6 +81,13 @@ def test_a_member_gets_a_minute_to_follow_the_others_out_of_an_outage():
     assert member.run(20, DOWN, [PeerHealth(70_000, 70_000)]).has_given_up
 
 
+def test_one_failed_check_is_not_enough_while_the_next_waits_for_the_event_loop():
+    member = Checked().run(1, DOWN, took_ms=5_000)
+    assert not member.health.should_ask(member.now_ms + 20_000)
+    member.now_ms += 20_000
+    assert member.run(1, DOWN).has_given_up
+
+
 def test_one_pass_ends_a_failure_even_while_the_others_are_being_asked():
     member = Checked().run(3, DOWN).run(1, None, took_ms=3_000).run(4, DOWN)
     assert member.health.should_ask(member.now_ms + 1_000)

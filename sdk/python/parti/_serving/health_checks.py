@@ -2,6 +2,9 @@
 
 They run only if the sidecar asks for them, which it does with `unhealthy_failover_ms`. A check that
 hangs has failed, so reports never wait for it. It is not started again until it has ended.
+
+Time in which the event loop is blocked does not count against a check. The cause is usually one
+key's handler, which a failover would only take to the next pod.
 """
 
 import asyncio
@@ -29,6 +32,8 @@ HealthCheck = Callable[[], object]
 AsyncCheck = Callable[[], Awaitable[object]]
 # It has no duration, or the operator would rewrite the cluster's status each second.
 _NO_ANSWER: Final = "no answer in time"
+_STEP_MS: Final = 10  # a wait for checks is measured in steps
+_STEP_MS_MAX: Final = 15  # a step that takes longer was held up by the event loop
 
 
 class HealthChecks:
@@ -40,6 +45,7 @@ class HealthChecks:
         # The checks start together, so that slow ones also pass together. Each returns its problem.
         self._runs: dict[str, asyncio.Task[str]] = {}
         self._began_s = 0.0
+        self._waited_ms = 0  # since then, while the event loop was not blocked
         self._logged = ""  # the name of the failing check
 
     def add_function(self, function: HealthCheck) -> None:
@@ -66,19 +72,33 @@ class HealthChecks:
             while True:
                 next_s = now_s() + every_s
                 if not self._runs:
-                    self._began_s = now_s()
+                    self._began_s, self._waited_ms = now_s(), 0
                     for name, check in self.by_name.items():
                         run = start_task(_problem_of(check), name="parti-health-check")
                         self._runs[name] = run
-                await asyncio.wait(self._runs.values(), timeout=every_s)
+                await self._wait_for_runs(round(every_s * 1000))
                 report = self._report(now_s() - self._began_s)
                 self._forget_if_ended()  # only now, or a late pass would never be reported
                 outbox.report_health(report)
                 self._log(report)
+                if self._waited_ms >= limits.HEALTH_CHECK_MS_MAX:
+                    self._cancel_runs()
                 await asyncio.sleep(next_s - now_s())
         finally:
-            for task in self._runs.values():
-                task.cancel()  # and not awaited, because a check may ignore this
+            self._cancel_runs()
+
+    async def _wait_for_runs(self, wait_ms: int) -> None:
+        """Wait until all checks have ended, or for `wait_ms` of an event loop that could run."""
+        now_s, until_ms = asyncio.get_running_loop().time, self._waited_ms + wait_ms
+        running = set(self._runs.values())
+        while running and self._waited_ms < until_ms:
+            began_s, step_ms = now_s(), min(_STEP_MS, until_ms - self._waited_ms)
+            _, running = await asyncio.wait(running, timeout=step_ms / 1000)
+            self._waited_ms += min(round((now_s() - began_s) * 1000), _STEP_MS_MAX)
+
+    def _cancel_runs(self) -> None:
+        for task in self._runs.values():
+            task.cancel()  # and not awaited, because a check may ignore this
 
     def _forget_if_ended(self) -> None:
         if all(task.done() for task in self._runs.values()):
@@ -87,7 +107,7 @@ class HealthChecks:
     def _report(self, took_s: float) -> app_pb2.HealthReport:
         report = app_pb2.HealthReport(took_ms=min(round(took_s * 1000), limits.TIMEOUT_MS_MAX))
         for name, task in self._runs.items():
-            if not task.done():
+            if not task.done() or task.cancelling():
                 problem = _NO_ANSWER
             else:
                 problem = "the check was cancelled" if task.cancelled() else task.result()
@@ -109,13 +129,9 @@ class HealthChecks:
 
 async def _problem_of(check: AsyncCheck) -> str:
     """Run a check, and return why it has failed, or "" if it has passed."""
-    limit = asyncio.timeout(limits.HEALTH_CHECK_MS_MAX / 1000)
     try:
-        async with limit:
-            return "it returned False" if _is_false(await check()) else ""
+        return "it returned False" if _is_false(await check()) else ""
     except Exception as error:  # noqa: BLE001 - any error is the check's result
-        if limit.expired():
-            return _NO_ANSWER
         text = type(error).__name__
         with contextlib.suppress(Exception):  # its `__str__` is application code
             text = f"{text}: {error}".removesuffix(": ")
