@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from parti._serving.lineage import takes_lineage
+from parti._serving.callbacks import takes_lineage
 from parti.testing import FakeSidecar
 from tests.support.layout import SOURCE_FOLDERS
 

@@ -25,6 +25,9 @@ async def on_assigned(partition: int, epoch: int) -> None: ...
 def on_revoked(partition: int, epoch: int) -> None: ...
 
 
+async def saves(partition: int, epoch: int, graceful: bool) -> None: ...  # noqa: FBT001
+
+
 async def client_calls() -> None:
     async with parti.Client("unix:/run/parti.sock", retry=False) as client:
         reply = await client.send(key="k", payload="p", headers={"a": "b"}, timeout=1)
@@ -45,6 +48,7 @@ async def worker_calls() -> None:
         await worker.ready(timeout=5)
         assert_type(worker.partitions, dict[int, int])
     parti.Worker(plain).run_forever()
+    parti.Worker(plain, on_revoked=saves)
     parti.Worker(handle, concurrency="any")  # type: ignore[arg-type]
 
 

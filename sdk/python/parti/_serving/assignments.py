@@ -24,18 +24,18 @@ from parti import _limits as limits
 from parti._errors import Reason, UnknownOutcome
 from parti._serving.assignment_state import SERVING, Assignment, Concurrency, State
 from parti._serving.callback_failures import CallbackFailures
-from parti._serving.handler import AsyncOnRevoked
+from parti._serving.callbacks import AsyncOnAssigned, AsyncOnRevoked
 from parti._serving.health_checks import HealthChecks
 from parti._serving.intake import Intake, KeyCheck
 from parti._serving.lanes import Runners, text_of
-from parti._serving.lineage import AsyncOnAssigned, Lineage, lineage_of
+from parti._serving.lineage import Lineage, lineage_of
 from parti._serving.load import Charges, QueuedTime
 from parti._serving.memory import ArrivingMemory, MemoryOutbox, memory_from
 from parti._serving.outbox import Outbox
 from parti._serving.owned_partition import OwnedPartition
 from parti._serving.partition_tasks import PartitionTask
 from parti._serving.preparations import Ahead, AsyncPrepare, Preparations
-from parti._values import Message, WorkerCounts
+from parti._values import Message, WorkerCounts, boottime_ms
 from parti_common.tasks import start_task
 from parti_proto import app_pb2
 
@@ -220,9 +220,18 @@ class Assignments:
 
     async def _unload(self, assignment: Assignment, on_revoked: AsyncOnRevoked) -> None:
         """Call `on_revoked`, and keep its result if this worker passes memory on."""
-        result = await on_revoked(assignment.partition, assignment.epoch)
+        is_graceful = functools.partial(self._is_graceful, assignment)
+        result = await on_revoked(assignment.partition, assignment.epoch, is_graceful)
         if self._ownership.memory_format:
             assignment.memory = memory_from(result)
+
+    async def _is_graceful(self, assignment: Assignment) -> bool:
+        """Return whether the next owner waits for this epoch. Without a lease that is unknown, so
+        wait for a renewal or the cut-off.
+        """
+        while not assignment.cut and boottime_ms() >= self._runners.lease_until_ms:
+            await self._runners.prolonged.wait()
+        return not assignment.cut
 
     def _accept(self, assignment: Assignment) -> None:
         assignment.assigned = True
@@ -248,6 +257,7 @@ class Assignments:
                 if lane.runner is not None:
                     lane.runner.cancel()
         if was_ending:
+            self._runners.prolong(self._runners.lease_until_ms)  # wakes `_is_graceful`
             return
         if not cut:
             assignment.enter(State.DRAINING)
