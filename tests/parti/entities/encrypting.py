@@ -54,6 +54,9 @@ class Encrypting(_Forwarding):
     async def pending(self, kind, **query):
         return [*map(_due, await self.real.pending(kind, **query))]
 
+    async def spans(self, spans):
+        return [[*map(_due, rows)] for rows in await self.real.spans(spans)]
+
     async def kept(self, ids, now_ms):
         found = await self.real.kept(ids, now_ms)
         return {name: (flipped(answer), digest) for name, (answer, digest) in found.items()}

@@ -59,6 +59,14 @@ def test_a_store_that_would_save_answers_unencrypted_is_refused(patched):
         start(store)
 
 
+def test_a_store_that_would_return_tells_undecrypted_is_refused():
+    async def read(*_, **__): ...
+
+    start(type("Mine", (MemoryStore,), {"pending": read, "spans": read})())
+    with pytest.raises(TypeError, match="Mine has its own `pending`, but not `spans`"):
+        start(type("Mine", (MemoryStore,), {"pending": read})())
+
+
 def test_a_complete_store_may_keep_its_rows_under_any_name():
     store = only(MemoryStore(), METHODS)
     store.receipts = []
@@ -112,7 +120,7 @@ async def take_without_serial(self, cluster_id, fences):
 
 _RESULTS = {"identity": "", "kept": {}, "keeps_any": False, "stored_sizes": {}}
 _RESULTS |= dict.fromkeys(
-    ["kinds", "releases", "pending", "stored_fences", "blocked_sequences"], ()
+    ["kinds", "releases", "pending", "spans", "stored_fences", "blocked_sequences"], ()
 )
 _RESULTS |= dict.fromkeys(["add_release", "prune"])
 FAULTS = {

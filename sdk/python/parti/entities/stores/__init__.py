@@ -10,7 +10,7 @@ versions and data that it is given without interpreting them, and honor every fi
 A worker refuses a store that lacks a method. `keys` lets your own tools list entities page by page.
 
 Users' data is in the `states`, `due`, `receipts` and `calls` of a `Write`. A store that encrypts
-them decrypts them in `load`, `due`, `pending`, `receipt_rows` and `kept`.
+them decrypts them in `load`, `due`, `pending`, `spans`, `receipt_rows` and `kept`.
 
 The rules for fences are easy to get wrong, so run the tests that the built-in stores pass. Subclass
 `parti.entities.stores.testing.StoreContract`, and give it a fixture `store` with an empty database.
@@ -28,6 +28,7 @@ from parti.entities.stores._interface import (
     ReceiptRows,
     RowId,
     Saved,
+    Span,
     Store,
     StoreRefusedError,
     Taken,
@@ -50,6 +51,7 @@ __all__ = [
     "ReceiptRows",
     "RowId",
     "Saved",
+    "Span",
     "Store",
     "StoreRefusedError",
     "Taken",

@@ -15,6 +15,12 @@ def check_complete(store: Store) -> None:
             f"{name} has the method `receipts`, which workers do not call: remove it. If the store "
             "encrypts answers, also encrypt `Write.calls`, and decrypt in `receipt_rows` and `kept`"
         )
+    own = next((x for x in map(vars, type(store).__mro__) if "spans" in x or "pending" in x), {})
+    if "pending" in own and "spans" not in own:
+        raise TypeError(
+            f"{name} has its own `pending`, but not `spans`, through which workers also read "
+            "reminders and tells: add it, and decrypt there each `Due.call` that is not empty"
+        )
     missing = _missing(store, Store) or [
         f"receipt_rows().{method}" for method in _missing(store.receipt_rows(), ReceiptRows)
     ]

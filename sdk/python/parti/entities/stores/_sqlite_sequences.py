@@ -1,10 +1,12 @@
-"""Reads the sequences of tells in SQLite; `_tell_sequences.py` describes their names."""
+"""Reads reminders and tells by name in SQLite; `_tell_sequences.py` describes a tell's name."""
 
 import sqlite3
 from collections.abc import Sequence
+from contextlib import closing
 from typing import Final
 
-from parti.entities.stores._interface import Due
+from parti.entities.stores._interface import Due, Span
+from parti.entities.stores._pages import PAGE_BYTES, next_page
 from parti.entities.stores._tell_sequences import FIRST_MS
 
 # A column with the preceding stored tell of a row's sequence, or "". It is NULL for any other row.
@@ -37,6 +39,41 @@ UNION ALL SELECT kind, key, name FROM parti_due WHERE bucket = :bucket AND at_ms
 _WAKE: Final = """
 UPDATE parti_due SET at_ms = 2 WHERE kind = ? AND key = ? AND name = ? AND at_ms < 2
 """
+_PENDING: Final = """
+SELECT kind, key, name, at_ms, bucket, hash_high, hash_low, call FROM parti_due
+WHERE kind = ? AND (key, name) > (?, ?) ORDER BY key, name
+"""
+_SPAN: Final = """
+SELECT name, at_ms, length(call), CASE WHEN length(call) <= :bytes_max THEN call END,
+    bucket, hash_high, hash_low
+FROM parti_due WHERE kind = :kind AND key = :key AND name >= :first
+    AND name <= coalesce(:last, (SELECT max(name) FROM parti_due WHERE kind = :kind AND key = :key))
+ORDER BY name LIMIT :rows_max
+"""
+
+
+def pending(
+    database: sqlite3.Connection, kind: str, after: tuple[str, str], limit: int
+) -> list[Due]:
+    """Return a page of a kind's rows."""
+    with closing(database.execute(_PENDING, (kind, *after))) as found:
+        return [Due._make((*x[:4], x[-1], *x[4:-1])) for x in next_page(found, limit)]
+
+
+def read_spans(database: sqlite3.Connection, spans: Sequence[Span]) -> list[list[Due]]:
+    """Return the rows of each span, with the calls that fit."""
+    found: list[list[Due]] = []
+    total_bytes = 0
+    for span in spans:
+        rows, free_bytes = [], span.bytes_max if total_bytes < PAGE_BYTES else 0
+        values = span._asdict() | {"bytes_max": free_bytes}
+        for name, at_ms, size_bytes, call, *place in database.execute(_SPAN, values):
+            free_bytes -= size_bytes
+            fits = free_bytes >= 0 and total_bytes < PAGE_BYTES
+            total_bytes += size_bytes * fits
+            rows.append(Due(span.kind, span.key, name, at_ms, call if fits else b"", *place))
+        found.append(rows)
+    return found
 
 
 def blocked_sequences(

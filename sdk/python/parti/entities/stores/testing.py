@@ -21,6 +21,7 @@ from parti.entities.stores._interface import (
     Fence,
     Page,
     Saved,
+    Span,
     Store,
     Window,
     Write,
@@ -248,6 +249,24 @@ class StoreContract:
         _expect(await store.pending("K", after=("a", "n"), limit=1), [_row("b")])
         _expect(await store.pending("J", after=("", ""), limit=1), [])
 
+    async def test_a_span_has_all_its_names_and_the_calls_that_fit(self, store: Store) -> None:
+        """A backlog of large tells must not fill the memory of a worker that needs their names."""
+        rows = [_row("a")._replace(name=name, call=name.encode() * 900_000) for name in "bcdefgh"]
+        await _save_due(store, [*rows, _row("b")])
+        names = [row._replace(call=b"") for row in rows]
+        span = Span("K", "a", "c", None, 3, 2_000_000)
+        queries = {
+            span: [*rows[1:3], names[3]],
+            span._replace(last="d", bytes_max=0): names[1:3],
+            span._replace(first="i"): [],
+            span._replace(key="b"): [_row("b")],
+            span._replace(first="", rows_max=9, bytes_max=1 << 40): [*rows[:3], *names[3:]],
+        }
+        found = await store.spans([*queries])
+        _expect(len(found), len(queries))
+        for own, expected in zip(found, queries.values(), strict=True):
+            _expect([*map(_abridged, own)], [*map(_abridged, expected)])
+
     async def test_the_identity_outlasts_connections_and_clusters(self, store: Store) -> None:
         """It names the database, and not its owner."""
         if not (identity := await store.identity("c")):
@@ -314,6 +333,10 @@ async def _expect_rows(store: Store, keys: list[str]) -> None:
 
 def _row(key: str) -> Due:
     return Due("K", key, "n", 5, b"call", 0, 0, 0)
+
+
+def _abridged(row: Due) -> Due:
+    return row._replace(call=row.call[:8])
 
 
 def _tell(sequence: int, count: int, at_ms: int, after: int = 0) -> Due:
