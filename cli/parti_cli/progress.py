@@ -1,13 +1,34 @@
-"""A progress bar for long commands, drawn on stderr only if that is a terminal."""
+"""The progress of long commands on stderr: lines, or a bar if that is a terminal."""
 
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Final
 
 from parti_cli import output
 from parti_common.text.escapes import visible
 
-__all__ = ["countdown", "progress_bar"]
+__all__ = ["ProgressLines", "countdown", "progress_bar"]
+
+PROGRESS_EVERY_S: Final = 5.0
+
+
+class ProgressLines:
+    """Prints a line every few seconds, for work whose total is unknown."""
+
+    def __init__(self) -> None:
+        self._noted_s = time.monotonic()
+
+    @property
+    def is_due(self) -> bool:
+        return time.monotonic() - self._noted_s >= PROGRESS_EVERY_S
+
+    def note(self, text: str) -> None:
+        """Print the text, unless the last one is recent."""
+        if self.is_due:
+            self._noted_s = time.monotonic()
+            output.note(text)
 
 
 @contextmanager

@@ -333,7 +333,7 @@ ENTITIES: Final = (
         "a tell that succeeds wakes none of those behind it",
         "parti/entities/_runtime/due/runner.py",
         "_QueueRun._run_first",
-        "following = await self.sequences.following(row)",
+        "following = await self.sequences.following(queue, row)",
         "following = None",
         (_TELLS + "only_the_senders_later_tells_wait_for_a_failing_one[sqlite]",),
     ),

@@ -95,7 +95,7 @@ async def test_a_failure_is_retried_and_a_stopped_run_continues(updated, monkeyp
     with monkeypatch.context() as patch:
         patch.setattr(conversion, "ask", failing)
         patch.setattr(conversion, "RETRY_PAUSES_S", (0, 0))
-        patch.setattr(conversion, "PROGRESS_EVERY_S", 0)
+        patch.setattr("parti_cli.progress.PROGRESS_EVERY_S", 0)
         result = await run(updated, "convert", "Vehicle")
     assert "3 converted, 0 unchanged, 0 failed, up to the key '2'" in result.stderr
     assert "trying again" in result.stderr
@@ -204,7 +204,7 @@ async def test_a_terminated_run_says_how_to_continue(box):
     turn = asyncio.ensure_future(box.entity(Log, "b").add_slowly("g"))  # holds the command up
     await GATES["g"].reached.wait()
     program = (
-        "from parti_cli.entities import conversion; conversion.PROGRESS_EVERY_S = 0; "
+        "from parti_cli import progress; progress.PROGRESS_EVERY_S = 0; "
         "from parti_cli.main import root; root()"
     )
     options = ("--addr", box.sidecar.address, "--timeout", "60")

@@ -1,8 +1,10 @@
 """Sends calls and inspections to entity workers, and turns their failures into `CliError`."""
 
+import getpass
 import json
+import os
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -12,14 +14,13 @@ from parti_cli.errors import CliError
 from parti_cli.output import json_text
 from parti_cli.params.options import Settings
 from parti_common.entities.attempts import Attempts, Failure, failure_in
-from parti_common.formats.entity_calls import ROUTE_HEADER
+from parti_common.formats.entity_calls import REPAIR_PREFIX, ROUTE_HEADER
 from parti_proto import app_pb2
 from parti_proto.errors_pb2 import EXECUTED_NO, REASON_INVALID_ARGUMENT
 
-__all__ = ["RefusedError", "ask", "inspect", "signature"]
+__all__ = ["RefusedError", "all_rows", "ask", "inspect", "repair_call", "signature"]
 
 _NO_ENTITIES = "Do the workers of this cluster serve entities?"
-# How workers refuse an inspection or a repair that their release does not have.
 
 
 class RefusedError(CliError):
@@ -79,10 +80,32 @@ def _decoded(payload: bytes) -> dict[str, Any]:
     return answer
 
 
-def inspect(app: AppConnection, settings: Settings, kind: str, what: str, **query: Any) -> Any:
+def inspect(
+    app: AppConnection, settings: Settings, kind: str, what: str, *args: str, **query: Any
+) -> Any:
     """Return what a worker reads about a kind, such as a page of its keys."""
-    payload = {"call": kind, "inspect": what, "kwargs": query}
+    payload = {"call": kind, "inspect": what, "args": args, "kwargs": query}
     return ask(app, settings, query.get("key") or kind, payload)
+
+
+def all_rows(
+    app: AppConnection, settings: Settings, kind: str, what: str, *args: str, **query: Any
+) -> Iterator[Any]:
+    """Yield the rows of all pages of an inspection."""
+    after = ["", ""]
+    while after:
+        page = inspect(app, settings, kind, what, *args, after=after, **query)
+        yield from page["items"]
+        after = page["after"]
+
+
+def repair_call(kind: str, action: str, arguments: dict[str, Any]) -> dict[str, Any]:
+    """Return the payload of a repair, without its id."""
+    try:
+        user = getpass.getuser()
+    except KeyError, OSError:  # a container's user may have no name
+        user = f"uid {os.getuid()}"
+    return {"call": f"{kind}.{REPAIR_PREFIX}{action}", "kwargs": {**arguments, "by": user}}
 
 
 def signature(name: str, args: Sequence[object], kwargs: dict[str, object]) -> str:

@@ -19,12 +19,12 @@ from parti_cli.connection import AppConnection
 from parti_cli.entities.calls import RefusedError, ask, inspect
 from parti_cli.errors import CliError
 from parti_cli.params.options import Settings
+from parti_cli.progress import ProgressLines
 from parti_common.formats.entity_calls import CONVERT
 
 __all__ = ["Conversion", "Result"]
 
 IN_FLIGHT_MAX: Final = 32
-PROGRESS_EVERY_S: Final = 5.0
 PROBLEMS_SHOWN_MAX: Final = 20  # further ones are only counted
 RETRY_PAUSES_S: Final = (1.0, 2.0, 4.0, 8.0, 16.0)  # together longer than a failover
 
@@ -54,7 +54,7 @@ class Conversion:
         self._interval_s = 1 / rate
         self._done_key = after  # all keys up to this one are done
         self._result = Result()
-        self._noted_s = time.monotonic()
+        self._progress = ProgressLines()
         self._ended = threading.Event()
 
     def run(self) -> Result:
@@ -113,7 +113,7 @@ class Conversion:
                 error.message = f"{what}: {error.message}"
                 if (pause_s := next(pauses_s, None)) is None or self._ended.wait(pause_s):
                     raise
-                self._note_sometimes(f"trying again after a failure of {error.message}")
+                self._progress.note(f"trying again after a failure of {error.message}")
 
     def _count(self, key: str, running: Future[Any]) -> None:
         answer, result = running.result(), self._result
@@ -133,12 +133,7 @@ class Conversion:
         else:
             result.unchanged += 1
         self._done_key = key
-        self._note_sometimes(f"{result}, up to the key {key!r}")
-
-    def _note_sometimes(self, text: str) -> None:
-        if (now_s := time.monotonic()) - self._noted_s >= PROGRESS_EVERY_S:
-            self._noted_s = now_s
-            output.note(text)
+        self._progress.note(f"{result}, up to the key {key!r}")
 
     def _note_how_to_continue(self) -> None:
         if self._done_key:

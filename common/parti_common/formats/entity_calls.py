@@ -1,7 +1,8 @@
 """Names that sidecars, the CLI and entity workers share."""
 
 import os
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from parti_proto import app_pb2
 
@@ -36,3 +37,15 @@ DATABASE_PROBLEM_CHARS_MAX: Final = 500  # of the text in `Worker.ReportDatabase
 def random_call_id() -> str:
     """Return an id for a call whose caller has chosen none."""
     return RANDOM_PREFIX + os.urandom(12).hex()
+
+
+def status_in(listed: Mapping[str, Any]) -> str:
+    """Return the status of a listed reminder or tell.
+
+    Workers of 0.15 send none, and list all rows whatever status was asked for.
+    """
+    if "status" in listed:
+        return str(listed["status"])
+    if listed["error"] or listed["failures"]:
+        return "paused" if str(listed["error"]).startswith("RetryAfter: ") else "failing"
+    return "blocked" if listed["blocked"] else "scheduled"

@@ -609,7 +609,7 @@ ENTITIES = (
     ),
     gauge(
         "parti_entity_blocked_seconds",
-        "The longest time for which one tell has held back later ones at the worker.",
+        "The age of the oldest tell at the worker that waits behind an earlier one.",
         _reported("blocked_seconds"),
     ),
     gauge("parti_entity_awake", "Entities in the worker's memory.", _reported("awake")),

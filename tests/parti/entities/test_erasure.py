@@ -119,7 +119,7 @@ async def test_a_reminder_that_is_not_saved_yet_is_erased_too(box, store):
 async def test_changes_after_an_erasure_are_saved_and_a_failed_search_is_repeated(box, store):
     person = box.entity(Person, KEY)
     await person.move(ADDRESS, reminders=2)
-    store.hold_answer("pending", lose=True).open.set()
+    store.hold_answer("spans", lose=True).open.set()
     await person.forget(then="new")
     await box.advance(1_000)
     assert (await person.read(), await waiting(store)) == ("new", ["0"])

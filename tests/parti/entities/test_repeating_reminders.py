@@ -128,9 +128,9 @@ async def test_setting_it_again_needs_no_query_and_no_write(store):
         await box.entity(Meter, "a").ensure()
         await box.move("a")
         await box.entity(Meter, "a").ensure()
-        queries = len(store.calls["pending"])
+        queries = len(store.calls["spans"])
         await box.entity(Meter, "a").ensure()
-        assert len(store.calls["pending"]) == queries > 0
+        assert len(store.calls["spans"]) == queries > 0
     assert sum(len(one.due) for (writes,) in store.calls["commit"] for one in writes) == 1
 
 

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import parti
+from parti_sidecar.metrics.entities import EntityMeter
 
 FAULTS: dict[str, BaseException] = {}  # by letter; a test removes one to let its tell succeed
 ATTEMPTS: list[tuple[str, int]] = []
@@ -37,3 +40,12 @@ def numbered(count: int) -> list[str]:
 
 async def stored(store) -> list:
     return await store.real.pending("Post", after=("", ""), limit=100_000)
+
+
+def reported(box) -> EntityMeter:
+    """Return what a sidecar knows after one report of the worker."""
+    meter, outbox = EntityMeter(), type(box.worker._attachment.outbox)
+    with patch.object(outbox, "report", lambda _, counts: meter.counts_reported(counts)):
+        box.worker._reported.clear()
+        box.worker._report_counts()
+    return meter

@@ -7,10 +7,8 @@ import pytest
 import parti
 from parti.entities import _limits as limits
 from parti_cli.commands import entities as commands
-from parti_proto import app_pb2
-from parti_sidecar.metrics.entities import EntityMeter
 from tests.parti.entities.databases import on_both
-from tests.parti.entities.tells.post import FAULTS, Post, numbered, stored
+from tests.parti.entities.tells.post import FAULTS, Post, numbered, reported, stored
 from tests.parti_host.inspection_helpers import rows, run
 
 
@@ -29,10 +27,40 @@ async def listed(box):
     return await rows(box, "reminders", "Post")
 
 
+def blocked(box):
+    meter = reported(box)
+    return meter.blocked_senders, meter.counts["blocked_seconds"]
+
+
+async def test_the_age_of_a_backlog_grows_while_its_first_tell_changes(box):
+    letters = numbered(9)
+    FAULTS.update(dict.fromkeys(letters, parti.RetryAfter(600)))
+    await box.entity(Post, "a").send("b", *letters)
+    await box.advance()
+    for letter in letters[:7]:
+        del FAULTS[letter]
+        await box.advance(600)
+    await box.advance(30)
+    assert blocked(box) == ({"Post": 1}, 4_230)
+
+
+async def test_a_long_pause_counts_only_from_the_first_tell_behind_it(box):
+    FAULTS["0"] = parti.RetryAfter(100_000)
+    await box.entity(Post, "a").send("b", "0")
+    await box.advance()
+    await box.advance(50_000)
+    assert (blocked(box), reported(box).counts["due_late_seconds"]) == (({"Post": 0}, 0), 0)
+    await box.entity(Post, "a").send("b", "1")
+    await box.advance()
+    await box.advance(60)
+    assert blocked(box) == ({"Post": 1}, 60)
+
+
 async def test_a_listing_shows_blocked_tells_with_the_time_of_their_sending(box, names):
     first, *later = (row for row in await listed(box) if row["name"] in names)
     assert (first["blocked"], first["error"]) == (False, "RetryAfter: 10000 s")
     assert {(x["blocked"], x["at_ms"]) for x in later} == {(True, first["at_ms"] - 10_000_000)}
+    assert (first["status"], first["sender"], first["waiting"]) == ("paused", ["Post", "a"], 9)
     assert (await run(box, "reminders", "Post")).stdout.count("blocked") == 11
 
 
@@ -40,25 +68,16 @@ async def test_a_listing_shows_blocked_tells_with_the_time_of_their_sending(box,
 @on_both
 @pytest.mark.usefixtures("names")
 async def test_the_metrics_count_blocked_senders_also_after_a_move(box, monkeypatch):
-    def reported():
-        reports: list[app_pb2.EntityCounts] = []
-        with monkeypatch.context() as patched:
-            outbox = type(box.worker._attachment.outbox)
-            patched.setattr(outbox, "report", lambda _, counts: reports.append(counts))
-            box.worker._report_counts()
-        (meter := EntityMeter()).counts_reported(*reports)
-        return meter.blocked_senders, meter.counts["blocked_seconds"]
-
     monkeypatch.setattr(limits, "BATCH_ITEMS_MAX", 1)  # so that each sequence has its own page
+    await box.advance(4_000)
     await box.move("b")
     await box.entity(Post, "b").read()
     await box.advance()
-    await box.advance(4_000)
-    assert reported() == ({"Post": 2}, 4_000)
+    assert blocked(box) == ({"Post": 2}, 4_000)
     FAULTS.clear()
     await box.advance(6_000)
     await box.advance(30)
-    assert reported() == ({"Post": 0}, 0)
+    assert blocked(box) == ({"Post": 0}, 0)
 
 
 async def test_a_cancelled_tell_keeps_its_place_until_the_earlier_ones_have_run(box, names):
@@ -100,7 +119,9 @@ async def test_after_an_interrupted_cancellation_the_rest_runs_in_order(box, nam
 
 
 @pytest.mark.usefixtures("names")
-@pytest.mark.parametrize(("name", "why"), [("", "is empty"), ("receive", "is not a tell")])
+@pytest.mark.parametrize(
+    ("name", "why"), [("", "is empty"), ("other", "is not a tell"), ("receive", "has several")]
+)
 async def test_a_name_that_is_no_tell_cancels_nothing(box, store, name, why):
     assert why in (await run(box, "cancel-tells", "Post", "b", name)).stderr
     assert len(await stored(store)) == 13

@@ -98,7 +98,7 @@ async def test_a_retry_reads_and_writes_nothing_of_its_backlog(box, store):
     assert {name for (x,) in store.calls["commit"] for one in x for name in one.due} == {
         (await stored(store))[0][:3]
     }
-    assert len(store.calls["pending"]) == 1
+    assert sum(x.rows_max for (spans,) in store.calls["spans"] for x in spans) <= 5
 
 
 @on_both
@@ -133,7 +133,7 @@ async def test_a_tell_that_a_restore_has_undone_is_not_saved_again(box, store, w
     FAULTS["0"] = OSError()
     await box.entity(Post, "a").send("b", "0", *(["1"] if when == "woken" else []))
     await box.advance()
-    gate = store.hold_answer("pending")
+    gate = store.hold_answer("spans")
     if when == "woken":
         FAULTS.clear()
     else:

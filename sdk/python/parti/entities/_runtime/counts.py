@@ -22,4 +22,4 @@ class EntityCounts:
     due_late_seconds: int = 0  # how overdue the oldest queued reminder or tell was, within 5 s
     dropped_fields: int = 0  # turns that were not saved, because they would drop unknown fields
     lost_commits: int = 0  # confirmed commits that the database lost, counted per partition
-    blocked_seconds: int = 0  # the longest that one tell has held back later ones, within 35 s
+    blocked_seconds: int = 0  # the age of the oldest tell behind an earlier one, within 35 s

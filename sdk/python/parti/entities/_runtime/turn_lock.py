@@ -28,6 +28,10 @@ class TurnLock:
         self._held = False
         self._waiters: _Waiters | None = None
 
+    @property
+    def is_free(self) -> bool:
+        return not self._held
+
     async def __aenter__(self) -> None:
         await self.acquire(_NO_DEADLINE)
 

@@ -10,20 +10,24 @@ next.
 
 import itertools
 from collections import deque
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.wire import PLANS, Plan, pack
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.agenda import Queue
-from parti.entities._runtime.due.stored_rows import FIRST_READ_ROWS, rows_after
+from parti.entities._runtime.due.status import readable_plan
+from parti.entities._runtime.due.stored_rows import behind, giving_back, read_spans, whole_row
 from parti.entities._runtime.records import Effect, LoadedEntity, until_saved
-from parti.entities.stores import Due
+from parti.entities.stores import Due, Span
 from parti.entities.stores._tell_sequences import FIRST_MS, PARKED_MS, sequence_of
 
 CANCELLED: Final = "~cancelled"  # the method of a tell that only keeps its place in its sequence
+_FIRST_READ_ROWS: Final = 4
 
 
 def is_marked(row: Due, plan: Plan) -> bool:
@@ -51,36 +55,71 @@ def rewrite(effect: Effect, tells: list[Due]) -> None:
     effect.size_bytes += sum(len(row.call) + limits.ROW_BYTES for row in tells)
 
 
-class _Ahead(NamedTuple):
-    """The tells that were read behind a marked one."""
+@dataclass(slots=True)
+class ReadAhead:
+    """The memory of the tells that a worker's entities have read before their turn."""
 
-    rows: deque[Due]  # the one that was woken last, and those after it
-    limit: int  # of the query; it doubles while the sequence keeps running
+    size_bytes: int = 0  # including what running queries may return
+    readers: int = 0
+
+    def share(self) -> int:
+        """Return how many more bytes an entity may read."""
+        free_bytes = limits.READ_AHEAD_BYTES_MAX - self.size_bytes
+        equal_bytes = limits.READ_AHEAD_BYTES_MAX // self.readers
+        return max(0, min(free_bytes, equal_bytes, limits.COMMIT_BYTES_TARGET))
+
+
+class _Ahead(NamedTuple):
+    """The tells that were read behind a marked one. Those beyond the limit lack their call."""
+
+    after: str  # that one's name
+    rows: deque[Due]
+    has_calls: bool  # at least the first one fitted
+    is_all: bool  # the sequence had no further tell
     edits: int  # `LoadedEntity.edits` at the query
+
+    def knows_next(self, row: Due) -> bool:
+        """Return whether another query would add nothing about the tell that follows this one."""
+        if row.name < self.after:
+            return False
+        return bool(self.rows[0].call or not self.has_calls) if self.rows else self.is_all
 
 
 class TellSequences:
-    """Reads an entity's sequences for one message. Its methods need the entity's lock."""
+    """Reads an entity's sequences for one message. Its methods need the entity's lock.
 
-    __slots__ = ("_ahead", "_common", "_loaded")
+    Only `park`, an erasure or a repair can outdate what it has read: polls find any new tell.
+    """
 
-    def __init__(self, common: Common, loaded: LoadedEntity) -> None:
+    __slots__ = ("_ahead", "_common", "_loaded", "_memory", "_rows_max", "_size_bytes")
+
+    def __init__(self, common: Common, loaded: LoadedEntity, memory: ReadAhead) -> None:
         self._common = common
         self._loaded = loaded
+        self._memory = memory
         self._ahead: dict[str, _Ahead] = {}
+        self._size_bytes = 0
+        self._rows_max = _FIRST_READ_ROWS  # it doubles while the sequences keep running
+        memory.readers += 1
+
+    def close(self) -> None:
+        self._forget_all()
+        self._memory.readers -= 1
 
     async def hold_back(self, queue: Queue, row: Due) -> Effect | None:
         """Return the effect that parks a sequence's queued tells, or None for its first tell."""
         sequence, has_links = sequence_of(row.name), row.name in queue.before
         await until_saved(self._loaded)
         limit = 1 if has_links else min(len(queue.rows), limits.SEQUENCE_ROWS_MAX)
-        rows = await self._read(row, sequence, limit)
+        span = Span(row.kind, row.key, sequence, sequence + "~", limit, limits.SMALL_CALL_BYTES)
+        with giving_back():
+            (rows,) = await read_spans(self._common, [span])
         if not rows or rows[0].name >= row.name:
             for earlier, later in itertools.pairwise(rows):
                 if later.name in queue.rows:
                     queue.before[later.name] = earlier.name
             return None
-        first, effect = rows[0], Effect(self._loaded, is_turn=False)
+        first, effect = await self._whole(rows[0]), Effect(self._loaded, is_turn=False)
         self.park(effect, queue, first)
         if (leader := woken(first, self._common.now_ms())) is not first:
             rewrite(effect, [leader])
@@ -91,29 +130,58 @@ class TellSequences:
     def park(self, effect: Effect, queue: Queue, first: Due) -> None:
         """Let an effect park the queued tells behind their sequence's first."""
         sequence = sequence_of(first.name)
-        self._ahead.pop(sequence, None)
+        if ahead := self._ahead.pop(sequence, None):
+            self._count(-sum(len(row.call) for row in ahead.rows))
         later = (
             x for x in queue.rows.values() if x.name > first.name and x.name.startswith(sequence)
         )
         rewrite(effect, [row._replace(at_ms=PARKED_MS) for row in later])
 
-    async def following(self, row: Due) -> Due | None:
+    async def following(self, queue: Queue, row: Due) -> Due | None:
         """Return the next tell as its sequence's first, or None if polls find all that follow."""
-        sequence, edits = sequence_of(row.name), self._loaded.edits
-        ahead = self._ahead.get(sequence)
-        if ahead and len(ahead.rows) > 1 and (ahead.rows[0].name, ahead.edits) == (row.name, edits):
-            ahead.rows.popleft()
-            return woken(ahead.rows[0], self._common.now_ms())
-        await until_saved(self._loaded)
-        limit = min(2 * ahead.limit, limits.SEQUENCE_ROWS_MAX) if ahead else FIRST_READ_ROWS
-        rows, now_ms = await self._read(row, row.name, limit), self._common.now_ms()
-        if len(rows) < limit and all(PARKED_MS < one.at_ms <= now_ms for one in rows):
+        ahead = self._ahead.get(sequence_of(row.name))
+        while ahead and ahead.rows and ahead.rows[0].name <= row.name:
+            self._count(-len(ahead.rows.popleft().call))
+        if not (ahead and ahead.knows_next(row) and ahead.edits == self._loaded.edits):
+            ahead = await self._read_ahead(queue, row)
+        now_ms = self._common.now_ms()
+        if ahead.is_all and all(PARKED_MS < one.at_ms <= now_ms for one in ahead.rows):
             return None
-        self._ahead[sequence] = _Ahead(deque(rows), limit, edits)
-        return woken(rows[0], now_ms)
+        return woken(await self._whole(ahead.rows[0]), now_ms)
 
-    async def _read(self, tell: Due, after: str, limit: int) -> list[Due]:
-        """Return the stored rows of a tell's sequence that follow a name."""
-        sequence = sequence_of(tell.name)
-        rows = await rows_after(self._common, self._loaded, after, limit)
-        return [row for row in rows if row.name.startswith(sequence)][:limit]
+    async def _read_ahead(self, queue: Queue, row: Due) -> _Ahead:
+        """Read behind this tell, and behind the marked ones of other sequences, in one query."""
+        self._forget_all()
+        await until_saved(self._loaded)
+        tells = {sequence_of(row.name): row}
+        for other in queue.rows.values():
+            if (plan := readable_plan(other)) and is_marked(other, plan):
+                tells.setdefault(sequence_of(other.name), other)
+        tells.pop("", None)
+        rows_max = min(self._rows_max, max(_FIRST_READ_ROWS, limits.NAMES_PAGE_ROWS // len(tells)))
+        self._rows_max = min(2 * self._rows_max, limits.SEQUENCE_ROWS_MAX)
+        self._count(self._memory.share())
+        spans = [behind(x, rows_max, self._size_bytes // len(tells)) for x in tells.values()]
+        with giving_back():
+            found = await read_spans(self._common, spans)
+        self._count(sum(len(one.call) for rows in found for one in rows) - self._size_bytes)
+        for (sequence, tell), rows in zip(tells.items(), found, strict=True):
+            has_calls, is_all = bool(rows and rows[0].call), len(rows) < rows_max
+            ahead = _Ahead(tell.name, deque(rows), has_calls, is_all, self._loaded.edits)
+            self._ahead[sequence] = ahead
+        return self._ahead[sequence_of(row.name)]
+
+    async def _whole(self, row: Due) -> Due:
+        """Return a row with its call."""
+        whole = row if row.call else await whole_row(self._common, row[:3])
+        if whole is None:
+            raise GiveBack("a tell was deleted outside of parti")
+        return whole
+
+    def _forget_all(self) -> None:
+        self._ahead.clear()
+        self._count(-self._size_bytes)
+
+    def _count(self, size_bytes: int) -> None:
+        self._size_bytes += size_bytes
+        self._memory.size_bytes += size_bytes
