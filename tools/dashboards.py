@@ -151,6 +151,7 @@ _MESSAGES: Final = (
             (f"sum(increase(parti_workers_attached_total{_OF}[$__rate_interval]))", "attached"),
             (f"sum(increase(parti_workers_lost_total{_OF}[$__rate_interval]))", "lost"),
             (f"parti_worker_missing{_OF} > 0", "missing at {{pod}}"),
+            (f"parti_partition_confined{_OF}", "partition {{partition}} confined to {{pod}}"),
             (f"parti_worker_unhealthy{_OF}", "unhealthy at {{pod}}: {{check}}"),
         ),
     ),

@@ -169,6 +169,8 @@ def _member_seen(row: admin_pb2.Member, commit_index: int) -> MemberSeen:
         lag=max(0, commit_index - row.match_index),
         partitions_refused=row.owned_not_taken,
         refusal=row.trouble,
+        has_suspects=bool(row.suspects),
+        confined=tuple((each.partition, each.cause) for each in row.suspects if each.confined),
     )
 
 

@@ -38,6 +38,10 @@ def requests(*, abandoned):
 
 # For each alert: series that must fire it and series that must not, with one value per minute.
 CASES = {
+    "PartiPartitionConfined": (
+        {'parti_partition_confined{partition="37"}': "_x10 1x5"},
+        {'parti_partition_confined{partition="37"}': "_x15 1"},
+    ),
     "PartiWorkerUnhealthy": (
         {'parti_worker_unhealthy{check="database"}': "_x10 1x5"},
         {'parti_worker_unhealthy{check="database"}': "_x15 1"},

@@ -229,6 +229,13 @@ parti-clusters:
     annotations:
       summary: "The application of {{ $labels.namespace }}/{{ $labels.pod }} is unhealthy: {{ $labels.check }}"
       description: Its health check fails. The pod has given up its partitions if most other pods are healthy.
+  - alert: PartiPartitionConfined
+    expr: parti_partition_confined > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "Partition {{ $labels.partition }} keeps killing the application of {{ $labels.namespace }}/{{ $labels.pod }}"
+      description: Its calls fail. It is tried again at each restart of that application, after a release, or after `parti move`.
   - alert: PartiWorkersCrash
     expr: increase(parti_workers_lost_total[30m]) > 2
     labels: {severity: warning}

@@ -22,6 +22,7 @@ class ProblemKind(StrEnum):
     NO_LEADER = "no leader"
     NO_LEASE = "no lease"
     NO_OWNER = "no owner"
+    CONFINED = "partition confined"
     NO_WORKER = "no worker"
     DRAINED = "drained"
     UNHEALTHY = "unhealthy"
@@ -61,6 +62,14 @@ def unanswered(asker: str) -> admin_pb2.Health:
 def link_text(peer: str, failure: str) -> str:
     """Return the text of a failing link."""
     return f"the link to {peer} {failure}"
+
+
+def confined_text(partition: int, cause: str, move_command: str = "parti move") -> str:
+    """Return the text of a partition that stays at the member whose workers it kills."""
+    return (
+        f"partition {partition} is confined, because {cause}. It is tried again at each restart of"
+        f" that worker, after a release, or after `{move_command} {partition} MEMBER`"
+    )
 
 
 def problem_lines(members: Iterable[Reporter]) -> list[str]:

@@ -106,6 +106,7 @@ def reading(
         detours=tuple((detours or {}).items()),
         shed=_shed(member),
         worker_missing=misses_worker(member),
+        confined=[each.partition for each in member.router.suspects(now_ms) if each.is_confined],
         unhealthy_check=member.router.health.unhealthy_check(now_ms),
         unhealthy_failovers=member.router.health.failovers,
         disk_stalled_ms=member.disk.stalled_ms,

@@ -408,6 +408,13 @@ GATE = (
         of_member(lambda member: int(member.worker_missing)),
     ),
     gauge(
+        "parti_partition_confined",
+        "1 while a partition stays at this member because it kills its workers; else absent. "
+        "A restart of the worker, a release or `parti move` tries it again.",
+        of_member_by(lambda member: [((str(x),), 1) for x in member.confined]),
+        "partition",
+    ),
+    gauge(
         "parti_worker_unhealthy",
         "1 while a health check has failed for `unhealthy_failover_ms`, and until the member takes "
         "partitions again; else absent.",

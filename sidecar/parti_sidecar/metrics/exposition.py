@@ -96,6 +96,7 @@ class MemberReading(msgspec.Struct, frozen=True):
     detours: Sequence[tuple[str, str]] = ()  # the name of each target, and its way
     shed: Mapping[str, int] = {}  # by the name of the owner
     worker_missing: bool = False
+    confined: Sequence[int] = ()  # the partitions that stay here because they kill the worker
     unhealthy_check: str = ""  # the name of the check that makes the worker unhealthy
     unhealthy_failovers: int = 0
     disk_stalled_ms: int = 0

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Final
 
 from parti_common.formats.items import PREFIX as ITEMS_PREFIX
-from parti_common.text.problems import CPU_SHORTAGE, ProblemKind, link_text
+from parti_common.text.problems import CPU_SHORTAGE, ProblemKind, confined_text, link_text
 from parti_proto import admin_pb2
 from parti_shard.ids import NO_MEMBER
 from parti_shard.member.member import Member
@@ -78,6 +78,9 @@ class Demand:
 
 def problems_of_worker(member: Member, demand: Demand, now_ms: int) -> Iterator[_Found]:
     """Yield the problems that keep this member, or the whole cluster, from serving."""
+    for suspect in member.router.suspects(now_ms):
+        if suspect.is_confined:
+            yield ProblemKind.CONFINED, confined_text(suspect.partition, suspect.cause)
     is_unserved = not any(member.table.owner) and demand.exists(member, now_ms)
     record = member.table.members.get(member.me)
     is_needed = is_unserved and record is not None and not record.router_only

@@ -154,6 +154,10 @@ SITUATIONS: dict[str, Observed] = {
     "a node does not answer": on_lost_node(MOMENT_MS),
     "a member has been silent for `timeouts.failure`": on_lost_node(2 * LONG_MS),
     "no worker is attached anywhere": counts(quiet(members=UNOWNED), free=64),
+    "a partition keeps killing the worker of one pod": quiet(
+        pods=(pod(0), pod(1), starting(2, problem=CRASH)),
+        members=[member(0), member(1), member(2, ready=False, confined=((37, "it died"),))],
+    ),
     "a worker is frozen": without_worker(WorkerHistory(lost=True, frozen=True)),
     "a worker has died, and its container keeps running": without_worker(WorkerHistory(lost=True)),
     "the members elect another leader": silent(MOMENT_MS, sidecars=LEADERLESS),

@@ -6,6 +6,7 @@ import pytest
 
 from parti_shard.messages.context import RouterStats
 from parti_shard.messages.recent_calls import RecentCalls
+from parti_shard.protocol.suspects import Activity, Suspect
 from parti_shard.state_machine.commands import ExpireSession, Intent, SetIntent
 from parti_sidecar.process.problems import (
     CALLS_WINDOW_S,
@@ -50,8 +51,9 @@ def test_calls_fail_above_a_number_and_a_share_until_the_window_has_passed(
     assert failing_calls(recent, 101_000 + CALLS_WINDOW_S * 1000) == ""
 
 
-def member_of(table, me=1, *, attached=False, items=(), **stats):
+def member_of(table, me=1, *, attached=False, items=(), suspects=(), **stats):
     router = SimpleNamespace(stats=RouterStats(**stats), worker_attached=attached)
+    router.suspects = lambda _now_ms: suspects
     store = SimpleNamespace(page=lambda *_: SimpleNamespace(items=items))
     return SimpleNamespace(table=table, me=me, router=router, store=store)
 
@@ -93,3 +95,10 @@ def test_a_drain_is_a_problem_only_while_no_partition_has_an_owner():
     assert kinds(member_of(table, me=2, attached=True)) == []
     assert do(table, ExpireSession(1)).ok
     assert kinds(member_of(table, me=2, attached=True)) == ["drained", "no owner"]
+
+
+@pytest.mark.parametrize("is_confined", [False, True])
+def test_a_suspect_is_a_problem_only_once_it_is_confined(is_confined):
+    suspect = Suspect(37, Activity.LOADING, 2, 0, is_confined)
+    member = member_of(owned_table(), attached=True, suspects=[suspect])
+    assert kinds(member) == ["partition confined"] * is_confined

@@ -28,7 +28,11 @@ from parti_operator.plan.rollout.error_hold import recorded_hold
 from parti_operator.plan.rollout.fallback import is_restoring
 from parti_operator.plan.rollout.release import is_template_pending
 from parti_operator.plan.status.findings import Findings
-from parti_operator.plan.status.missing_workers import frozen_workers, lost_workers
+from parti_operator.plan.status.missing_workers import (
+    confined_partitions,
+    frozen_workers,
+    lost_workers,
+)
 from parti_operator.plan.status.storage_classes import missing_volumes
 
 # Longest condition message. The CRD allows eight times as much, which would be unreadable.
@@ -279,6 +283,7 @@ def _degradations(state: ClusterState, found: Findings) -> list[tuple[str, str]]
         (_PARTITIONS_REFUSED, state.refusal_of_workers or described(state, refusal)),
         ("PartitionsDiffer", found.splitting.differs),
         *(("MemberLost", text) for text in found.replacing.lost),
+        ("PartitionConfined", confined_partitions(state)),
         *((worst.problem.reason, listed(failing)) for worst in failing[:1]),
         ("DrainStalled", found.scaling.stalled),
         ("RollStalled", found.rolling.stalled),

@@ -11,6 +11,7 @@ it fails no pipeline that waits for the conditions.
 from collections import Counter
 from collections.abc import Iterator
 
+from parti_common.text.problems import confined_text
 from parti_operator.names import EventReason
 from parti_operator.observed import PodSeen, WorkerHistory
 from parti_operator.plan.model.cluster_state import ClusterState
@@ -27,6 +28,18 @@ EVENT_MS = 120_000
 COMPARED_MS = 600_000
 
 _RUNBOOK = "see the runbook PartiWorkersCrash"
+
+
+def confined_partitions(state: ClusterState) -> str:
+    """Return a message that names the partitions which keep killing a worker, or ""."""
+    command = f"kubectl parti move {state.ref.name}"
+    texts = [
+        f"in {member.name}, {confined_text(partition, cause, command)}"
+        for member in state.members.values()
+        for partition, cause in member.confined
+    ]
+    runbook = ["see the runbook PartiPartitionConfined"] if texts else []
+    return "; ".join([*texts[:LISTED_MAX], *runbook])
 
 
 def frozen_workers(state: ClusterState) -> str:
