@@ -3,20 +3,11 @@
 from typing import NamedTuple
 
 QUICK_ELECTION = {"PARTI_ELECTION_MS": "200", "PARTI_HEARTBEAT_MS": "50"}
-# The variables of the sidecars and the entity hosts.
+# The variables of the sidecars.
 RECIPES = {
     "defaults": {},
-    "running": {
-        "PARTI_WORKER_GRACE_MS": "2000",
-        "PARTI_HOST_APP_GRACE_MS": "2000",
-        **QUICK_ELECTION,
-    },
-    "new": {
-        "PARTI_LEASE_TTL_MS": "700",
-        "PARTI_WORKER_GRACE_MS": "700",
-        "PARTI_HOST_APP_GRACE_MS": "700",
-        **QUICK_ELECTION,
-    },
+    "running": QUICK_ELECTION,
+    "new": {"PARTI_LEASE_TTL_MS": "700", **QUICK_ELECTION},
 }
 ENTITY_WAYS = ("entity", "host")
 WAYS = ("sdk", *ENTITY_WAYS, "http", "gateway")

@@ -7,7 +7,6 @@ import sys
 import pytest
 import yaml
 
-from parti_operator.children.config_map import shared_settings
 from parti_operator.spec import warnings
 from tests.bench.pauses import __main__ as command
 from tests.bench.pauses.isolated import Job
@@ -51,10 +50,8 @@ def test_the_manuals_table_has_every_measured_failure():
 def test_the_manuals_manifests_give_the_measured_settings(number, recipe):
     spec = yaml.safe_load(blocks(PAGE, "yaml")[number])["spec"]
     spec.pop("template", None)
-    cluster = shop(spec.pop("entities"), **spec)
+    cluster = shop(**spec)
     given = {row["name"]: row["value"] for row in cluster.sidecar.env}
-    given |= dict(cluster.entities.settings)
-    given["PARTI_WORKER_GRACE_MS"] = str(shared_settings(cluster)["worker_grace_ms"])
     given["PARTI_LEASE_TTL_MS"] = str(cluster.lease_ttl_ms)
     assert given == {"PARTI_LEASE_TTL_MS": "2000"} | RECIPES[recipe]
     assert warnings(cluster) == ()

@@ -1,8 +1,8 @@
 """A worker container that runs out of memory: after SIGUSR2, or in the load of one partition.
 
-Run `python -m tests.kube.app.failing_worker FOLDER`. While the folder has the file `too-large`, the
-load of the partition named in it needs `LARGE_MIB`. The variable GUARD has the source of the
-manual's guard for loads.
+Run `python -m tests.kube.app.failing_worker FOLDER [broken]`. While the folder has the file
+`too-large`, the load of the partition named in it needs `LARGE_MIB`. A broken worker exits in the
+load of any partition.
 """
 
 import os
@@ -19,6 +19,7 @@ from tests.process.worker import Application
 
 LARGE_MIB = 256
 TOO_LARGE = "too-large"
+BROKEN = "broken"
 
 
 def allocate() -> None:
@@ -34,15 +35,14 @@ def main() -> None:
     name = f"{member}-{os.getpid()}"
     threading.Thread(target=beat, args=(folder / f"{name}{BEAT_SUFFIX}",), daemon=True).start()
     application = Application(Recorder(folder, member), folder / f"{member}.cannot-load")
-    guard: dict = {}
-    exec(os.environ["GUARD"], guard)
     signal.signal(signal.SIGUSR2, lambda *_: allocate())
 
     async def on_assigned(partition: int, _epoch: int) -> None:
-        async with guard["guarded_load"](partition):
-            marker = folder / TOO_LARGE
-            if marker.exists() and marker.read_text() == str(partition):
-                allocate()
+        if BROKEN in sys.argv:
+            os._exit(1)
+        marker = folder / TOO_LARGE
+        if marker.exists() and marker.read_text() == str(partition):
+            allocate()
 
     parti.Worker(application.handle, on_assigned=on_assigned, name=name).run_forever()
 

@@ -1,11 +1,10 @@
 """A worker that dies while it loads partition 3, in the step that the file `fatal` names.
 
-`python loading_worker.py KIND FOLDER`, where KIND is `sdk`, `http`, or `guarded` for the manual's
-recipe, whose modules must be in the folder. Each death adds a line to the file `deaths`.
+`python loading_worker.py KIND FOLDER`, where KIND is `sdk` or `http`.
+Each death adds a line to the file `deaths`.
 """
 
 import os
-import runpy
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -54,8 +53,5 @@ class Handler(BaseHTTPRequestHandler):
 
 if KIND == "http":
     ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
-elif KIND == "guarded":
-    sys.path.insert(0, str(FOLDER))
-    runpy.run_path(str(FOLDER / "serving.py"), {"load": load, "handle": handle})
 else:
     parti.Worker(handle, prepare=prepare, on_assigned=load).run_forever()
