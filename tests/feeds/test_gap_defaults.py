@@ -1,14 +1,17 @@
 """By default, a feed stops where retention has deleted unread records, and reports other gaps."""
 
 import asyncio
+import contextlib
 import random
 
 import pytest
 from redis.asyncio import Redis
 
 import parti
+from parti.feeds import Progress
 from parti.feeds import _limits as feed_limits
-from parti.nats._positions import is_compaction, time_text
+from parti.nats._consumer import ENVELOPE_BYTES
+from parti.nats._positions import limit_that_may_have_deleted, time_text
 from parti.testing import FakeSidecar
 from tests.feeds.memory import Seen, checkpoints, stored
 from tests.process.ports import HOST
@@ -53,7 +56,9 @@ async def outcome(sidecar, source, publish, delete, keys):
         (LATEST, "abbab", None, "reports"),
         (LATEST | {"max_age": HOUR_NS, "max_msgs": 9}, "abbab", None, "reports"),
         (LATEST | {"max_msgs": 2}, "abcde", None, "stops"),
-        (LATEST | {"max_bytes": 10_000}, "abbab", None, "reports"),
+        (LATEST, "abcde", {"keep": 0}, "stops"),
+        (LATEST | {"max_bytes": 10 << 20}, "abbab", None, "reports"),
+        (LATEST | {"max_bytes": 100_000, "max_msg_size": 1_000}, "abbab", None, "reports"),
         (LATEST | {"max_bytes": 100}, "abcde", None, "stops"),
         (LATEST | {"max_bytes": 150, "discard": "new"}, "abbab", None, "reports"),
     ],
@@ -70,6 +75,31 @@ async def test_nats(nats, sidecar, request, settings, keys, purge, expected):
             await nats.call("STREAM.PURGE", name, purge)
 
     assert await outcome(sidecar, nats.source(name), publish, delete, keys) == expected
+
+
+@pytest.mark.external
+async def test_a_loss_stops_a_nats_feed_although_compaction_has_emptied_the_stream(nats, sidecar):
+    await nats.create("SHRUNK", 1, max_bytes=10_000, **LATEST)
+
+    async def publish(key, number):  # the fourth record evicts the third, and the fifth replaces it
+        await nats.publish(f"SHRUNK.{key}", "4" * 9_950 if number == 4 else number)
+
+    async def check_size():
+        assert (await nats.call("STREAM.INFO", "SHRUNK"))["state"]["bytes"] < 100
+
+    assert await outcome(sidecar, nats.source("SHRUNK"), publish, check_size, "abcdd") == "stops"
+    await stored(sidecar, lambda one: "max_bytes" in one.stopped and "discard" in one.stopped)
+
+
+@pytest.mark.external
+async def test_a_nats_position_in_a_backlog_keeps_the_time_of_its_record(nats, monkeypatch):
+    """With the time of the stream's last record, an expiry would pass for compaction."""
+    monkeypatch.setattr(feed_limits, "FETCH_BYTES_MAX", 1)
+    name = await nats.stream()
+    await nats.publish(f"{name}.a", *["x" * 600_000] * 2)
+    async with nats.source(name) as source, contextlib.aclosing(source.read(0, "")) as items:
+        record, progress = await anext(items), await anext(items)
+    assert progress == Progress(record.position)
 
 
 @pytest.mark.external
@@ -163,23 +193,40 @@ async def test_a_reader_that_stops_passes_no_record_that_it_has_not_run(nats, si
 @pytest.mark.parametrize(
     ("limits", "expected"),
     [
-        ({"max_age": 2 * HOUR_NS}, True),
-        ({"max_age": HOUR_NS}, False),
-        ({"max_age": HOUR_NS, "discard": "new"}, False),
-        ({"max_msgs": 3}, False),
-        ({"max_msgs": 3, "discard": "new"}, True),
-        ({"max_bytes": 150}, False),
-        ({"max_bytes": 150, "discard": "new"}, True),
-        ({"max_bytes": 200}, True),
+        ({"max_age": 2 * HOUR_NS}, ""),
+        ({"max_age": HOUR_NS}, "max_age"),
+        ({"max_age": HOUR_NS, "discard": "new"}, "max_age"),
+        ({"allow_msg_ttl": True}, "allow_msg_ttl"),
+        ({"max_msgs": 4}, ""),
+        ({"max_msgs": 3}, "max_msgs"),
+        ({"max_msgs": 3, "discard": "new"}, ""),
+        ({"max_bytes": 2_100 + 2 * ENVELOPE_BYTES, "max_msg_size": -1}, ""),
+        ({"max_bytes": 2_099 + 2 * ENVELOPE_BYTES, "max_msg_size": -1}, "max_bytes"),
+        ({"max_bytes": 120 + 2 * ENVELOPE_BYTES, "max_msg_size": 10}, ""),
+        ({"max_bytes": 150, "discard": "new"}, ""),
     ],
 )
-def test_a_limit_that_may_have_deleted_the_records_rules_out_compaction(limits, expected):
-    state = {"last_seq": 9, "bytes": 100}
+def test_a_limit_that_may_have_deleted_unread_records_is_named(limits, expected):
+    state = {"last_seq": 9, "messages": 2, "bytes": 100}
     info = {"config": LATEST | limits, "ts": time_text(3 * HOUR_NS), "state": state}
-    assert is_compaction(info, 5, 2 * HOUR_NS, 1_000) == expected
+    assert limit_that_may_have_deleted(info, 5, 2 * HOUR_NS, 1_000) == expected
 
 
-def test_a_full_stream_has_spared_unread_records_that_cannot_fill_it():
-    state = {"last_seq": 9, "bytes": 100}
-    info = {"config": LATEST | {"max_bytes": 100}, "ts": time_text(HOUR_NS), "state": state}
-    assert [is_compaction(info, 5, 0, size) for size in (25, 26)] == [True, False]
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", chosen_seeds(20, new=100))
+def test_no_record_that_a_limit_has_deleted_passes_for_compacted(seed):
+    """A model of the server: a record replaces its subject's, and then the oldest make room."""
+    rng, payload_max = random.Random(seed), 1 << 20
+    config = LATEST | {"max_bytes": rng.randint(2, 6) << 20, "max_msgs": rng.randint(3, 12)}
+    kept, evicted = {}, 0  # sequence and size by subject, oldest first
+    for last in range(1, 40):
+        kept.pop(subject := rng.randrange(8), None)
+        kept[subject] = last, rng.choice((1, payload_max)) + rng.choice((30, ENVELOPE_BYTES))
+        size = sum(one[1] for one in kept.values())
+        while size > config["max_bytes"] or len(kept) > config["max_msgs"]:
+            evicted, freed = kept.pop(next(iter(kept)))
+            size -= freed
+        state = {"last_seq": last, "messages": len(kept), "bytes": size}
+        info = {"config": config, "ts": time_text(HOUR_NS), "state": state}
+        for position in range(evicted):
+            assert limit_that_may_have_deleted(info, position, 0, payload_max)

@@ -26,7 +26,8 @@ SILENCE_S: Final = 5.0
 PULL_S: Final = 30.0
 UNUSED_S: Final = 10.0  # after this, the server deletes the consumer of a crashed worker
 PROBE_HEARTBEAT_S: Final = 0.005
-_ENVELOPE_BYTES: Final = 16 << 10  # subject and reply also count toward a pull's byte limit
+# What a record's subject and framing may add toward the byte limits of pulls and streams.
+ENVELOPE_BYTES: Final = 16 << 10
 _NS: Final = 1_000_000_000
 _PULL: Final = ".pull"  # the endings of the reply subjects
 _PROBE: Final = ".probe"
@@ -142,15 +143,14 @@ class Pulls:
         return bool(self._client.is_connected)
 
     @property
-    def bytes_max(self) -> int:
-        """The size that no record exceeds, with its subject."""
-        return int(self._client.max_payload) + _ENVELOPE_BYTES
+    def payload_bytes_max(self) -> int:
+        return int(self._client.max_payload)
 
     async def pull(self) -> None:
         self.records_left, self.was_idle = self._batch, False
         request = {
             "batch": self.records_left,
-            "max_bytes": max(limits.FETCH_BYTES_MAX, self._client.max_payload) + _ENVELOPE_BYTES,
+            "max_bytes": max(limits.FETCH_BYTES_MAX, self.payload_bytes_max) + ENVELOPE_BYTES,
             "expires": int(PULL_S * _NS),
             "idle_heartbeat": int(HEARTBEAT_S * _NS),
         }

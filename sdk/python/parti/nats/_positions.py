@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from parti.feeds import SourceError
 from parti.feeds._proofs import PositionLostError
+from parti.nats._consumer import ENVELOPE_BYTES
 
 logger = logging.getLogger("parti.feeds")
 
@@ -22,6 +23,7 @@ CREATION_TIMES_MAX: Final = 16  # most creation times remembered for one stream 
 CLOCK_SKEW_MS_MAX: Final = 600_000  # assumed between the servers of a NATS cluster
 _POSITION: Final = re.compile(r"([0-9]+)(?:@([0-9]+))?(?:~([0-9]+))?")
 _NS: Final = 1_000_000_000
+_TTL_NS_MIN: Final = _NS  # the shortest lifetime that a publisher can give a record
 
 
 class Positions:
@@ -100,21 +102,34 @@ def deleted_between(deleted: Sequence[int], after: int, until: int) -> Sequence[
     return deleted[bisect_right(deleted, after) : bisect_right(deleted, until)]
 
 
-def is_compaction(info: Mapping[str, Any], sequence: int, stored_ns: int, bytes_max: int) -> bool:
-    """Return whether a stream replaces records, and its other limits have spared the unread ones.
+def replaces_records(config: Mapping[str, Any]) -> bool:
+    """Return whether a stream compacts: it deletes a subject's records when newer ones arrive."""
+    return config.get("max_msgs_per_subject", 0) > 0 or bool(config.get("allow_rollup_hdrs"))
 
-    Those follow `sequence`, have up to `bytes_max` each, and were stored after `stored_ns`, which
-    is 0 if it is unknown. NATS does not say why it deleted a record, nor how full a stream once
-    was. Deleting for `max_bytes` leaves a stream full, so one that is half empty counts as spared.
+
+def limit_that_may_have_deleted(
+    info: Mapping[str, Any], sequence: int, stored_ns: int, payload_bytes_max: int
+) -> str:
+    """Return a setting under which the stream may have deleted unread records, or "" for none.
+
+    The stream begins after `sequence`, and the unread records were stored after `stored_ns`, which
+    is 0 if it is unknown. NATS reports neither why it deleted a record, nor how large that was.
+    But `max_msgs` and `max_bytes` delete only the oldest record, and only while the stream exceeds
+    them. So they have deleted no unread record unless the unread ones alone could exceed them.
     """
     config, state = info["config"], info["state"]
-    replaces = config.get("max_msgs_per_subject", 0) > 0 or config.get("allow_rollup_hdrs")
-    unread = state["last_seq"] - sequence
-    by_age = 0 < config.get("max_age", 0) <= nanoseconds(info["ts"]) - stored_ns
-    by_count = 0 < config.get("max_msgs", 0) < unread
-    by_size = 0 < config.get("max_bytes", 0) < min(unread * bytes_max, 2 * state["bytes"])
+    unread, age_ns = state["last_seq"] - sequence, nanoseconds(info["ts"]) - stored_ns
+    own_bytes_max = max(config.get("max_msg_size", 0), 0)
+    record_bytes_max = (own_bytes_max or payload_bytes_max) + ENVELOPE_BYTES
+    unread_bytes_max = state["bytes"] + (unread - state["messages"]) * record_bytes_max
     makes_room = config.get("discard") != "new"  # otherwise a full stream rejects new records
-    return bool(replaces) and not by_age and not (makes_room and (by_count or by_size))
+    possible = {
+        "max_age": 0 < config.get("max_age", 0) <= age_ns,
+        "allow_msg_ttl": config.get("allow_msg_ttl") and age_ns >= _TTL_NS_MIN,
+        "max_msgs": makes_room and 0 < config.get("max_msgs", 0) < unread,
+        "max_bytes": makes_room and 0 < config.get("max_bytes", 0) < unread_bytes_max,
+    }
+    return next((setting for setting, is_possible in possible.items() if is_possible), "")
 
 
 def stored_ns_of(position: str) -> int | None:
