@@ -67,7 +67,14 @@ def test_wrong_usage_is_2() -> None:
 
 
 @pytest.mark.parametrize(
-    "arguments", [("ping",), ("ping", "-1"), ("members", "-o", "xml"), ("drain", "m1", "--x")]
+    "arguments",
+    [
+        ("ping",),
+        ("ping", "-1"),
+        ("ping", "0", "--partition", "1"),
+        ("members", "-o", "xml"),
+        ("drain", "m1", "--x"),
+    ],
 )
 def test_wrong_usage_of_a_command_is_2(run: Run, arguments: tuple[str, ...]) -> None:
     ended = run(*arguments)

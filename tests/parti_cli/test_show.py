@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
+import pytest
 from click.testing import Result
 
 from parti_common.text.problems import unanswered
@@ -139,8 +140,9 @@ def test_plan_lists_waiting_moves(run: Run, run_json: RunJson) -> None:
     assert (move["from_name"], move["to_name"], move["partition"]) == ("m1", "m2", 9)
 
 
-def test_ping_is_repeated_count_times(run: Run, cluster: FakeCluster) -> None:
-    result = run("ping", "3", "-c", "2")
+@pytest.mark.parametrize("target", [["3"], ["--partition", "3"]])
+def test_ping_is_repeated_count_times(run: Run, cluster: FakeCluster, target: list[str]) -> None:
+    result = run("ping", *target, "-c", "2")
     assert (
         result.stdout.splitlines()
         == ["partition 3: m2 answered in 1.50 ms (epoch 2, 1 hop away)"] * 2

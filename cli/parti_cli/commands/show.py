@@ -384,17 +384,21 @@ def _planned_json(move: admin_pb2.PlannedMove, names: Mapping[int, str]) -> dict
 
 
 @click.command()
-@click.argument("partition", type=PARTITION)
+@click.argument("partition", type=PARTITION, required=False)
+@click.option("--partition", "as_option", type=PARTITION, help="The same as PARTITION.")
 @click.option("-c", "--count", type=Whole(min=1), default=1, show_default=True)
 @admin_options
-def ping(settings: Settings, partition: int, count: int) -> None:
+def ping(settings: Settings, partition: int | None, as_option: int | None, count: int) -> None:
     """Send an empty message to the owner of PARTITION and time it.
 
     JSON, one line each: {partition, owner, owner_name, epoch, hops, microseconds}.
     """
+    given = [one for one in (partition, as_option) if one is not None]
+    if len(given) != 1:
+        raise click.UsageError("give either PARTITION or --partition")
     with settings.admin() as admin:
         for _ in range(count):
-            _ping_once(settings, admin, partition)
+            _ping_once(settings, admin, given[0])
 
 
 def _ping_once(settings: Settings, admin: AdminConnection, partition: int) -> None:
