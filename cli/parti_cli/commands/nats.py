@@ -16,6 +16,14 @@ __all__ = ["nats"]
 _FILE = HomePath(exists=True, dir_okay=False)
 
 
+class _Hash(click.Choice[str]):
+    """The name of a hash. xxh3 may have a seed, which `parti.nats` checks."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        name, colon, seed = str(value).partition(":")
+        return super().convert(name.strip(), param, ctx) + colon + seed.strip()
+
+
 @click.group()
 def nats() -> None:
     """Prepare NATS JetStream streams for workers to read."""
@@ -33,8 +41,8 @@ def nats() -> None:
 @click.option(
     "--hash",
     "key_hash",
-    type=click.Choice(["xxh3", "fnv1a", "murmur2", "crc32"], case_sensitive=False),
-    help="Hash of publishers that fill in {partition}; default xxh3.",
+    type=_Hash(["xxh3", "fnv1a", "murmur2", "crc32"], case_sensitive=False),
+    help="Hash of publishers that fill in {partition}; default xxh3. xxh3:42 has the seed 42.",
 )
 @click.option("--copy-of", metavar="STREAM", help="Copy the records of an existing stream.")
 @click.option(

@@ -1,14 +1,15 @@
 """The hash functions with which brokers and their clients map a key to a partition."""
 
 import functools
+import re
 import struct
 import zlib
 from collections.abc import Callable
-from typing import Final, Literal
+from typing import Final
 
 import xxhash
 
-KeyHash = Literal["xxh3", "fnv1a", "murmur2", "crc32", "sarama"]
+KeyHash = str  # a name in `HASHES`, or "xxh3:SEED"
 
 KEYS_CACHED: Final = 8_192  # hashing in Python costs as much as all other work on a record
 _WORD: Final = 0xFFFFFFFF
@@ -53,7 +54,19 @@ HASHES: Final[dict[str, Callable[[bytes], int]]] = {
 }
 
 
+def canonical_name(name: str) -> str:
+    """Return the one spelling of a hash's name, in which xxh3 has no seed of 0."""
+    if name in HASHES:
+        return name
+    seeded = re.fullmatch(r"xxh3:([0-9]{1,20})", str(name))
+    if seeded is None or (seed := int(seeded[1])) >= 1 << 64:
+        raise ValueError(
+            f"key_hash must be one of {', '.join(HASHES)}, or xxh3:SEED with a seed of up to "
+            f"64 bits, not {name!r}"
+        )
+    return f"xxh3:{seed}" if seed else "xxh3"
+
+
 def hash_named(name: str) -> Callable[[bytes], int]:
-    if name not in HASHES:
-        raise ValueError(f"key_hash must be one of {', '.join(HASHES)}, not {name!r}")
-    return HASHES[name]
+    name, _, seed = canonical_name(name).partition(":")
+    return functools.partial(xxhash.xxh3_64_intdigest, seed=int(seed)) if seed else HASHES[name]

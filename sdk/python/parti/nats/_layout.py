@@ -5,8 +5,8 @@ from typing import Any, Final
 
 from parti._arguments import bounded
 from parti.feeds import SourceError
-from parti.feeds._hashes import hash_named
-from parti.nats._subjects import Template, token_of
+from parti.feeds._hashes import canonical_name, hash_named
+from parti.nats._subjects import PARTITION, Template, token_of
 
 PARTITIONS_MAX: Final = 65_536
 _SERVER_HASH: Final = "fnv1a"
@@ -22,8 +22,9 @@ class Layout:
     def __init__(self, subject: str, partitions: int, key_hash: str | None = None) -> None:
         self.template = Template(subject)
         self.partitions = bounded(partitions, "number of partitions", 1, PARTITIONS_MAX)
-        self.key_hash = key_hash or (_SERVER_HASH if self.template.transformed else "xxh3")
-        self.hash_of = hash_in_subjects(self.key_hash)
+        by_default = _SERVER_HASH if self.template.transformed else "xxh3"
+        self.key_hash = canonical_name(key_hash or by_default)
+        self.hash_of = (hash_named if self.template.is_literal else hash_in_subjects)(self.key_hash)
         if self.template.transformed and self.key_hash != _SERVER_HASH:
             raise ValueError(
                 f"the server hashes by {_SERVER_HASH}: for {self.key_hash} publishers have to "
@@ -32,6 +33,18 @@ class Layout:
 
     def __str__(self) -> str:
         return f"{self.template.text} in {self.partitions} partitions by {self.key_hash}"
+
+    def agrees_with(self, other: Layout) -> bool:
+        """Return whether two layouts differ at most in the encoding of keys."""
+        same_hash = (self.partitions, self.key_hash) == (other.partitions, other.key_hash)
+        return same_hash and self.template.has_subjects_of(other.template)
+
+    def reads(self, subject: str) -> bool:
+        """Return whether a stored subject is in the partition of its key, or of any without one."""
+        if (found := self.template.partition_in(subject)) is None:
+            return False
+        key = self.template.key_in(subject)
+        return not key or found == str(self.hash_of(key) % self.partitions)
 
     def metadata(self) -> dict[str, str]:
         return {
@@ -64,13 +77,20 @@ class Layout:
                 f"stream {name} has retention {config['retention']}, which needs acknowledgements: "
                 "a feed needs retention by limits"
             )
-        if stored is not None and str(stored) != str(self):
+        if stored is not None and not stored.agrees_with(self):
             raise SourceError(f"stream {name} has the layout {stored}, not {self}: use its layout")
         if not self.is_applied(config):
             raise SourceError(
                 f"the subject transform of stream {name} does not produce {self}: restore it, "
                 "with `parti nats prepare` if a publisher's declaration of the stream removed it"
             )
+
+
+def static_layout(subject: str, partitions: int, key_hash: str | None = None) -> Layout:
+    """Return a layout whose publishers choose the partition, or raise ValueError."""
+    if Template(subject).transformed:
+        raise ValueError(f"{subject!r} needs {PARTITION}, which only a prepared stream could add")
+    return Layout(subject, partitions, key_hash)
 
 
 def stored_layout(config: Mapping[str, Any]) -> Layout | None:

@@ -10,7 +10,7 @@ from parti.feeds._retries import describe
 from parti.feeds._strays import stray_text
 from parti.nats._layout import Layout, stored_layout
 from parti.nats._server import ApiError, NoStreamError, Server, checked_name
-from parti.nats._strays import strays_of, subjects_of
+from parti.nats._strays import check_subjects, reads_nothing, strays_of, subjects_of
 from parti.nats._subjects import includes
 
 logger = logging.getLogger("parti.feeds")
@@ -37,7 +37,8 @@ def stream_config(
         stream: its name.
         subject: as publishers write it: "orders.{key}", or "orders.{partition}.{key}".
         partitions: as many as the cluster has, or a divisor of that.
-        key_hash: the hash of publishers that choose the partition; default "xxh3".
+        key_hash: the hash of publishers that choose the partition; default "xxh3". "xxh3:42" has
+            the seed 42.
         copy_of: an unpartitioned stream whose existing and future records are copied.
         **settings: further fields, such as `num_replicas`.
     """
@@ -70,7 +71,8 @@ async def prepare(
     **options: Any,
 ) -> Literal["created", "updated", "unchanged"]:
     """Create the stream that `stream_config` describes. An existing stream keeps its other
-    settings, and gets back a transform that it has lost. Its stray records are logged.
+    settings, and gets back a transform that it has lost. Its stray records are logged. Its template
+    or hash is corrected if its records fit the new one.
 
     Raise SourceError if an existing stream does not fit, or if a new copy has no original or would
     take records from it. `domain` is the JetStream domain, and `options` are passed to
@@ -90,10 +92,19 @@ async def prepare(
             raise ValueError("the configuration has to come from stream_config")
         await _log_strays(server, layout, info["state"])
         lost = "subject_transform" in config and await _lost_transform(server, info, layout)
-        changed = _adapted(info, config, layout, restore=lost)
+        corrects = await _corrects(server, info["config"], layout)
+        changed = _adapted(info, config, layout, restore=lost, corrects=corrects)
+        await check_subjects(server, layout, changed)
         if changed == info["config"]:
             return "unchanged"
         await server.call("STREAM.UPDATE", changed)
+        if corrects:
+            logger.warning(
+                "stream %s had the layout %s: restart its workers and publishers. If that template "
+                "missed records, go back to them with `parti feeds set-position`",
+                server.stream,
+                stored_layout(info["config"]),
+            )
         return "updated"
     finally:
         await server.close()
@@ -207,10 +218,39 @@ async def _lost_transform(server: Server, info: Mapping[str, Any], layout: Layou
     return bool(placed)
 
 
+async def _corrects(server: Server, config: Mapping[str, Any], new: Layout) -> bool:
+    """Return whether a layout replaces a stored one that misreads what the publishers write.
+
+    Raise SourceError if it would misread a record that the stored one reads. In a large stream,
+    only the subjects that fit into one reply are compared.
+    """
+    old = stored_layout(config)
+    if old is None or str(old) == str(new) or old.partitions != new.partitions:
+        return False
+    if old.template.transformed or new.template.transformed:
+        return False
+    for subject in (await subjects_of(server, old.template.filter("*")))[0]:
+        if old.reads(subject) and not new.reads(subject):
+            raise SourceError(
+                f"stream {server.stream} has the layout {old}, not {new}, which would misread "
+                f"its subject {subject!r}: use its layout"
+            )
+    if old.agrees_with(new) or await reads_nothing(server, old, config):
+        return True
+    subjects, _ = await subjects_of(server, new.template.filter("*"))
+    return any(new.reads(one) and not old.reads(one) for one in subjects)
+
+
 def _adapted(
-    info: Mapping[str, Any], wanted: Mapping[str, Any], layout: Layout, *, restore: bool
+    info: Mapping[str, Any],
+    wanted: Mapping[str, Any],
+    layout: Layout,
+    *,
+    restore: bool,
+    corrects: bool,
 ) -> dict[str, Any]:
     config = dict(info["config"])
+    metadata = {"metadata": {**(config.get("metadata") or {}), **layout.metadata()}}
     if restore:
         config["subject_transform"] = wanted["subject_transform"]
     elif not layout.is_applied(config) and stored_layout(config) is None:
@@ -221,5 +261,5 @@ def _adapted(
                 f"a second stream with --copy-of {config['name']}"
             )
         config["subject_transform"] = wanted["subject_transform"]
-    layout.check(config)
-    return config | {"metadata": {**(config.get("metadata") or {}), **layout.metadata()}}
+    layout.check(config | metadata if corrects else config)
+    return config | metadata

@@ -1,13 +1,15 @@
-"""Find the records of a stream whose subjects no partition reads."""
+"""Find the records of a stream whose subjects no partition reads, and layouts that read none."""
 
 from collections.abc import Mapping
 from typing import Any, Final
 
 import msgspec
 
+from parti.feeds import SourceError
 from parti.feeds import _limits as limits
 from parti.nats._layout import Layout
 from parti.nats._server import Server
+from parti.nats._subjects import overlap
 
 _SUBJECT_BYTES_MAX: Final = 4_096  # the server's default `max_control_line`
 _SUBJECT_BYTES_MIN: Final = 16  # a short subject with its count, as a list has it
@@ -59,3 +61,22 @@ async def strays_of(
     read = set(map(str, range(layout.partitions)))
     found = {one: n for one, n in subjects.items() if template.partition_in(one) not in read}
     return found if found or complete else None
+
+
+async def reads_nothing(server: Server, layout: Layout, config: Mapping[str, Any]) -> bool:
+    """Return whether a stream neither captures nor holds any subject of a layout."""
+    if any(config.get(origin) for origin in ("sources", "mirror", "subject_transform")):
+        return False  # these store other subjects than the stream captures
+    wanted = layout.template.filter("*")
+    if any(overlap(one, wanted) for one in config.get("subjects") or ()):
+        return False
+    return not (await subjects_of(server, wanted))[0]
+
+
+async def check_subjects(server: Server, layout: Layout, config: Mapping[str, Any]) -> None:
+    """Raise SourceError if a feed with this layout could never get a record."""
+    if await reads_nothing(server, layout, config):
+        raise SourceError(
+            f"{layout.template.text} matches no subject of stream {server.stream}, which has "
+            f"{', '.join(config.get('subjects') or ['none'])}: correct the template or the stream"
+        )

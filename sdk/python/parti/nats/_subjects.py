@@ -1,7 +1,8 @@
 """Subject templates, and the encoding of keys as subject tokens.
 
 Keys and tokens correspond one to one. The server hashes the token, so any token that a publisher
-writes must decode to a key that encodes to the same token.
+writes must decode to a key that encodes to the same token. Publishers that fill in `{{key}}` and
+the partition hash the key as they write it, so there a token is never decoded.
 """
 
 import re
@@ -10,6 +11,7 @@ from urllib.parse import unquote_to_bytes
 
 PARTITION: Final = "{partition}"
 KEY: Final = "{key}"
+LITERAL_KEY: Final = "{{key}}"
 PARTITION_ID: Final = re.compile(r"\{\{ *\.PartitionID *\}\}")  # as arloliu/parti writes it
 
 _FORBIDDEN: Final = r"\x00-\x20\x7f.*>\udc80-\udcff"  # the last range: bytes that are not UTF-8
@@ -51,17 +53,17 @@ class Template:
     """A subject with `{key}`, and with `{partition}` if publishers choose the partition.
 
     Without `{partition}`, the stream's transform inserts it before the key, and the first `*` may
-    stand for `{key}`.
+    stand for `{key}`. With it, `{{key}}` is the key without percent-encoding.
     """
 
     def __init__(self, text: str) -> None:
-        plain = PARTITION_ID.sub(PARTITION, text.strip())
-        tokens = re.sub(r"\{\{ *(\w+) *\}\}", r"{\1}", plain).split(".")
+        tokens = with_plain_placeholders(text.strip()).split(".")
         self.transformed = PARTITION not in tokens
         if self.transformed and KEY not in tokens and "*" in tokens:
             tokens[tokens.index("*")] = KEY
         _check(text, tokens)
-        self.text = ".".join(tokens)
+        self.is_literal = not self.transformed and bool(re.search(r"\{\{ *key *\}\}", text))
+        self.text = self._filled(tokens, PARTITION, LITERAL_KEY if self.is_literal else KEY)
         self._published = tokens
         self._stored = list(tokens)
         if self.transformed:
@@ -85,11 +87,23 @@ class Template:
     def filter(self, partition: int | str) -> str:
         return self._filled(self._stored, str(partition), ">" if self._key_is_rest else "*")
 
+    def one_token_filter(self, partition: int) -> str:
+        """Return the filter that arloliu/parti uses, which misses keys with dots."""
+        return self._filled(self._stored, str(partition), "*")
+
     def subject(self, partition: int, key: bytes) -> str:
         """Return the subject to which a record is published."""
         if "*" in self._published or ">" in self._published:
             raise ValueError(f"{self.text} has wildcards that a key does not fill")
-        return self._filled(self._published, str(partition), token_of(key))
+        if not self.is_literal:
+            return self._filled(self._published, str(partition), token_of(key))
+        text = key.decode(errors="surrogateescape")
+        if not all(map(is_token, text.split(".") if self._key_is_rest else [text])):
+            raise ValueError(
+                f"the key {text!r} does not fit into the subject {self.text}: change the key, or "
+                f"write {KEY} for publishers and readers, which percent-encodes it"
+            )
+        return self._filled(self._published, str(partition), text)
 
     def partition_in(self, subject: str) -> str | None:
         """Return the partition's token in a stored subject, or None if that has another form."""
@@ -99,7 +113,12 @@ class Template:
     def key_in(self, subject: str) -> bytes:
         if (at := self._key_at) is None:
             return b""
-        return key_of(subject.split(".", at if self._key_is_rest else -1)[at])
+        token = subject.split(".", at if self._key_is_rest else -1)[at]
+        return key_of(token) if "%" in token and not self.is_literal else token.encode()
+
+    def has_subjects_of(self, other: Template) -> bool:
+        """Return whether two templates differ at most in the encoding of keys."""
+        return self._published == other._published
 
     def transform(self, partitions: int) -> dict[str, Any]:
         parts, number = [], 0
@@ -113,6 +132,11 @@ class Template:
     @staticmethod
     def _filled(tokens: list[str], partition: str, key: str) -> str:
         return ".".join({PARTITION: partition, KEY: key}.get(token, token) for token in tokens)
+
+
+def with_plain_placeholders(text: str) -> str:
+    """Replace the spellings of arloliu/parti by `{partition}` and `{key}`."""
+    return re.sub(r"\{\{ *(\w+) *\}\}", r"{\1}", PARTITION_ID.sub(PARTITION, text))
 
 
 def _check(text: str, tokens: list[str]) -> None:
@@ -134,3 +158,14 @@ def includes(wide: str, narrow: str) -> bool:
         if other == ">" or one not in ("*", other):
             return False
     return len(outer) == len(inner)
+
+
+def overlap(first: str, second: str) -> bool:
+    """Return whether any subject matches both filters."""
+    ones, others = first.split("."), second.split(".")
+    for pair in zip(ones, others, strict=False):
+        if ">" in pair:
+            return True
+        if "*" not in pair and pair[0] != pair[1]:
+            return False
+    return len(ones) == len(others)
