@@ -98,6 +98,7 @@ RUN: dict[str, dict[str, str]] = {
     | {"sh": "traced/test_own_queries.py"},
     "docs/build/items.md": {"python": "parti/test_items.py"},
     "docs/build/jetstream.md": dict.fromkeys(("python", "go"), "consumers/test_consume.py"),
+    "docs/build/static.md": dict.fromkeys(("python", "go"), "consumers/test_static.py"),
     "docs/build/entities/node.md": {"ts": "sdks/test_node_libraries.py"},
     "docs/build/java.md": dict.fromkeys(("java", "console"), "examples/test_java.py"),
     "examples/java/README.md": dict.fromkeys(("java", "console"), "examples/test_java.py"),

@@ -41,7 +41,7 @@ FEEDS: Final = (
         "an epoch that is over takes the position from its successor",
         "parti/feeds/_start.py",
         "_check",
-        "if stored.epoch > epoch:",
+        "if stored.epoch > epoch and not stored.wanted:",
         "if stored.epoch < 0:",
         (_FEEDS + "an_owner_whose_commit_is_refused_stops",),
     ),

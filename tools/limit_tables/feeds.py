@@ -2,6 +2,7 @@
 
 from parti.feeds import _limits as feeds
 from parti.feeds._feed import NAME_CHARS_MAX as FEED_NAME_CHARS_MAX
+from parti.nats._subscription import WAITING_BYTES_MAX, WAITING_MAX
 from parti_kv import limits as kv
 from parti_sidecar.metrics.feeds import PAGES_MAX
 from tools.limit_tables.rows import (
@@ -29,6 +30,13 @@ FEEDS = (
         f"{size(feeds.WINDOW_BYTES_MAX)}, plus one fetch",
         "Reading pauses. A single larger record still runs.",
         "feeds/test_feeds.py::test_reading_ahead_is_bounded_in_bytes",
+    ),
+    row(
+        "The messages of core NATS that wait in a partition",
+        f"{WAITING_MAX:,} or {size(WAITING_BYTES_MAX)}",
+        "Additional ones are dropped and logged. A feed counts a gap.",
+        "feeds/test_nats_subjects.py::test_messages_beyond_the_limit_are_dropped_as_a_gap",
+        "consumers/test_static.py::test_a_subscriber_reports_the_messages_beyond_its_limit",
     ),
     row(
         "The time to open a source, find a position or store a dead letter",

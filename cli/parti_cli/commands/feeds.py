@@ -87,7 +87,10 @@ def set_position(
         raise click.UsageError("a position belongs to one partition: give --partition")
     wanted = _wanted(to, after)
     with settings.app() as app:
-        slots = [one for one in current(_read(app, feed)) if partition in (None, one.partition)]
+        found = current(_read(app, feed))
+        if any(one.volatile for one in found.values()):
+            raise CliError(f"feed {feed} has no positions, because its broker stores no records")
+        slots = [one for one in found if partition in (None, one.partition)]
         if not slots:
             raise CliError(f"feed {feed} has not been read in partition {partition}")
         for slot in slots:

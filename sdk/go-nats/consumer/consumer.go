@@ -1,4 +1,5 @@
-// Package consumer runs the records of a NATS JetStream subject in the worker that owns an item.
+// Package consumer runs the records of a NATS JetStream subject in the worker that owns an item. Its
+// static readers run the partition of a pod's ordinal instead, without a sidecar.
 // It is in a module of its own, so that workers without NATS do not depend on its client.
 package consumer
 
@@ -39,7 +40,6 @@ func Run(ctx context.Context, item worker.Item, js jetstream.JetStream, config C
 	if err != nil {
 		return err
 	}
-	warnOfOptions(&js.Conn().Opts)
 	handling, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() {
@@ -47,25 +47,33 @@ func Run(ctx context.Context, item worker.Item, js jetstream.JetStream, config C
 			cancel(cause)
 		}
 	})()
-	r := reader{durable: durable, item: item, handle: handle}
+	r := reader{durable: durable, handle: handle, held: item.Grant.Held, backOff: item.BackOff}
+	r.readWithRetries(ctx, handling, cancel)
+	return ctx.Err()
+}
+
+// readWithRetries runs records until ctx ends. The handler gets handling, which cancel ends.
+func (r *reader) readWithRetries(ctx, handling context.Context, cancel context.CancelCauseFunc) {
+	warnOfOptions(&r.js.Conn().Opts)
 	go r.keepAlive(ctx, handling, cancel)
 	for failures := 0; ; failures++ {
 		began := time.Now()
 		err := r.read(ctx, handling)
 		if ctx.Err() != nil {
-			return ctx.Err()
+			return
 		}
 		if time.Since(began) > stableAfter {
 			failures = 0
 		}
-		err = resubscribe(js.Conn(), err)
-		item.BackOff(ctx, min(failures, brokerStepsMax), fmt.Errorf("cannot consume stream %s: %w", config.Stream, err))
+		err = resubscribe(r.js.Conn(), err)
+		r.backOff(ctx, min(failures, brokerStepsMax), fmt.Errorf("cannot consume stream %s: %w", r.stream, err))
 	}
 }
 
 type reader struct {
 	*durable
-	item     worker.Item
+	held     func() bool // whether the records still belong to this reader
+	backOff  func(ctx context.Context, earlierFailures int, err error)
 	handle   Handler
 	current  atomic.Pointer[jetstream.Msg] // the record that was taken and is not answered yet
 	failures int                           // of the handler, in a row
@@ -91,7 +99,7 @@ func (r *reader) read(ctx, handling context.Context) error {
 			return err
 		}
 		r.current.Store(&record)
-		if ctx.Err() != nil || !r.item.Grant.Held() { // after a freeze, a record can arrive before ctx ends
+		if ctx.Err() != nil || !r.held() { // after a freeze, a record can arrive before ctx ends
 			return worker.ErrLeaseExpired
 		}
 		if err := r.run(ctx, handling, record); err != nil && !errors.Is(err, jetstream.ErrMsgAlreadyAckd) {
@@ -122,7 +130,7 @@ func (r *reader) run(ctx, handling context.Context, record jetstream.Msg) error 
 		err = r.handle(handling, record)
 	}
 	if err != nil {
-		r.item.BackOff(ctx, r.failures, fmt.Errorf("record %d of stream %s: %w", at.sequence, r.stream, err))
+		r.backOff(ctx, r.failures, fmt.Errorf("record %d of stream %s: %w", at.sequence, r.stream, err))
 		r.failures++
 		return record.Nak()
 	}
@@ -143,7 +151,7 @@ func (r *reader) keepAlive(ctx, handling context.Context, cancel context.CancelC
 			return
 		case <-ticks:
 		}
-		if record, held := r.current.Load(), r.item.Grant.Held(); held && record != nil {
+		if record, held := r.current.Load(), r.held(); held && record != nil {
 			_ = (*record).InProgress() // if this is lost, run skips the second delivery
 		} else if !held && ctx.Err() != nil {
 			cancel(worker.ErrCutOff)

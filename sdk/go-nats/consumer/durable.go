@@ -42,12 +42,16 @@ type durable struct {
 	js        jetstream.JetStream
 	stream    string
 	subject   string
+	former    string // a narrower filter, which is widened if the consumer has it
 	config    jetstream.ConsumerConfig
 	done      position // all records up to here are done
 	unordered uint64   // up to this sequence, another program has left several records unacknowledged
 	passed    uint64   // the last sequence that the broker reported as acknowledged, or delivered
 	warnedAt  position
 }
+
+// misfit is an error in the settings of a stream or consumer, which only a user can repair.
+type misfit struct{ error }
 
 var (
 	placeholder = regexp.MustCompile(`\{\{ *\.PartitionID *\}\}`)
@@ -66,7 +70,7 @@ func newDurable(js jetstream.JetStream, c Config, item string) (*durable, error)
 	}
 	name := fmt.Sprintf("%s_%.50s_%016x", c.Prefix, notInNames.ReplaceAllString(item, "_"), xxh3.HashString(subject))
 	config := jetstream.ConsumerConfig{Durable: cmp.Or(c.Durable, name), FilterSubject: subject}
-	return &durable{js: js, stream: c.Stream, subject: subject, config: ordered(config)}, nil
+	return &durable{js: js, stream: c.Stream, subject: subject, former: subject, config: ordered(config)}, nil
 }
 
 // ordered returns settings under which the broker neither passes nor drops an unacknowledged record.
@@ -76,7 +80,7 @@ func ordered(c jetstream.ConsumerConfig) jetstream.ConsumerConfig {
 	return c
 }
 
-// changes describes the settings that ordered has replaced, so that the log keeps their old values.
+// changes describes the settings that are replaced, so that the log keeps their old values.
 func changes(from, to jetstream.ConsumerConfig) string {
 	var changed []string
 	compare := func(name string, before, after any) {
@@ -84,6 +88,7 @@ func changes(from, to jetstream.ConsumerConfig) string {
 			changed = append(changed, fmt.Sprintf("%s from %v to %v", name, before, after))
 		}
 	}
+	compare("filter_subject", from.FilterSubject, to.FilterSubject)
 	compare("max_ack_pending", from.MaxAckPending, to.MaxAckPending)
 	compare("ack_wait", from.AckWait, to.AckWait)
 	compare("max_deliver", from.MaxDeliver, to.MaxDeliver)
@@ -104,13 +109,16 @@ func (d *durable) open(ctx context.Context) (*pulls, error) {
 	}
 	found := consumer.CachedInfo().Config
 	filter := cmp.Or(found.FilterSubject, strings.Join(found.FilterSubjects, " "))
-	if filter != d.subject || found.AckPolicy == jetstream.AckNonePolicy {
-		return nil, fmt.Errorf("consumer %s is not a pull consumer of %s with acknowledgements: choose another name", found.Name, d.subject)
+	if filter != d.subject && filter != d.former || found.AckPolicy == jetstream.AckNonePolicy {
+		return nil, misfit{fmt.Errorf("consumer %s is not a pull consumer of %s with acknowledgements: choose another name", found.Name, d.subject)}
 	}
 	if found.MaxAckPending != 1 {
 		d.done = position{} // it may have passed an unfinished record
 	}
 	d.config = ordered(found)
+	if filter != d.subject {
+		d.config.FilterSubject, d.config.FilterSubjects = d.subject, nil
+	}
 	if changed := changes(found, d.config); changed != "" {
 		if consumer, err = d.js.UpdateConsumer(ctx, d.stream, d.config); err != nil {
 			return nil, err
@@ -138,8 +146,8 @@ func (d *durable) create(ctx context.Context) (jetstream.Consumer, error) {
 	}
 	info, config := stream.CachedInfo(), d.config
 	if info.Config.Retention == jetstream.InterestPolicy {
-		return nil, fmt.Errorf("the stream has interest retention, so it drops the records of %s while consumer %s does not exist: "+
-			"use limits or workqueue retention, or create the consumer before you publish", d.subject, config.Durable)
+		return nil, misfit{fmt.Errorf("the stream has interest retention, so it drops the records of %s while consumer %s does not exist: "+
+			"use limits or workqueue retention, or create the consumer before you publish", d.subject, config.Durable)}
 	}
 	config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = jetstream.DeliverAllPolicy, 0, nil
 	hasDone := d.done.covers(position{info.State.FirstSeq, info.State.FirstTime}) && d.done.sequence <= info.State.LastSeq

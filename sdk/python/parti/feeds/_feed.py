@@ -84,6 +84,14 @@ class Feed:
         self._check_dead_letters()
 
     def _check_start(self) -> None:
+        needs_positions = (
+            self.positions or isinstance(self.start, datetime) or self.on_gap == "stop"
+        )
+        if needs_positions and not self.source.replayable:
+            raise ValueError(
+                f"{self.name} stores no records, so it can have no positions=, start time or "
+                'on_gap="stop": use a stream'
+            )
         if isinstance(self.start, datetime):
             if self.start.utcoffset() is None:
                 raise ValueError("start needs a time zone: datetime(..., tzinfo=UTC)")

@@ -135,6 +135,8 @@ class Reading:
             ahead=tuple(ahead[: 2 * limits.WINDOW_RECORDS_MAX]),
             error=error or self._handler_error() or self._stuck_error(),
         )
+        if checkpoint.volatile:
+            return replace(checkpoint, position="", ahead=())
         return proofs_apart(self._source, checkpoint)
 
     def _handler_error(self) -> str:
@@ -251,11 +253,17 @@ class Reading:
         hashed = self._source.hash_of(record.key)
         expected = hashed % self._source.partitions
         if expected != self._source_partition and not self._feed.free_placement:
-            raise SourceError(
+            error = SourceError(
                 f"the record at {record.position} is in partition {self._source_partition}, but "
                 f"its key belongs to {expected}: its publisher uses another hash or another "
                 "number of partitions. Set key_hash=, or Feed(source, free_placement=True)"
             )
+            if self._source.replayable:
+                raise error
+            # Without a log to return to, stopping would lose the other keys' records too.
+            self._failure_log.note(f"{self._slot} drops a record", error)
+            self._update(gaps=self._fields.gaps + 1)
+            return False
         # Offset the hash, so that a key that its publisher placed in any source partition still
         # maps to one of the cluster partitions that read it.
         shifted = hashed - expected + self._source_partition

@@ -29,10 +29,13 @@ class FailureLog:
     def __init__(self) -> None:
         self._log_after_s = 0.0
 
-    async def pause(self, what: str, error: BaseException, backoff: Backoff) -> None:
-        refused = isinstance(error, SourceError)
+    def note(self, what: str, error: BaseException) -> None:
         if time.monotonic() >= self._log_after_s:
             self._log_after_s = time.monotonic() + limits.LOG_EVERY_S
-            level = logging.ERROR if refused else logging.WARNING
+            level = logging.ERROR if isinstance(error, SourceError) else logging.WARNING
             logger.log(level, "feed %s: %s", what, describe(error))
+
+    async def pause(self, what: str, error: BaseException, backoff: Backoff) -> None:
+        self.note(what, error)
+        refused = isinstance(error, SourceError)
         await asyncio.sleep(limits.REFUSED_PAUSE_S if refused else backoff.next_s())

@@ -32,8 +32,16 @@ async def first_checkpoint(feed: Feed, owned: OwnedPartition, kv: Kv) -> tuple[C
     """Return the checkpoint that this epoch starts with, and the current revision of its key."""
     source, epoch = feed.source, owned.epoch
     stored, revision = await _stored(slots_of(feed, owned), kv)
+    if stored is not None and stored.epoch > epoch and not owned.may_run():
+        raise SourceError(f"epoch {epoch} is over: epoch {stored.epoch} has taken the position")
+    if not source.replayable:
+        old = stored or Checkpoint(epoch)
+        first = Checkpoint(epoch, dead_letters=old.dead_letters, gaps=old.gaps, volatile=True)
+        return first, revision
+    if stored is not None and stored.volatile:  # the feed's name had another kind of source
+        stored = None
     if stored is not None:
-        _check(stored, source, epoch, leased=owned.may_run())
+        _check(stored, source, epoch)
         stored = proofs_joined(inherited(stored, epoch))
     handled = await position_in_database(feed, owned)
     first = replace(stored or Checkpoint(epoch), epoch=epoch, handled=handled, lag=None, error="")
@@ -123,17 +131,14 @@ def _checkpoint_is_current(stored: Checkpoint, feed: Feed, handled: str) -> bool
     return not handled and feed.start == "new"
 
 
-def _check(stored: Checkpoint, source: Source, epoch: int, *, leased: bool) -> None:
+def _check(stored: Checkpoint, source: Source, epoch: int) -> None:
     """Raise SourceError if the owner of `epoch` must not continue from `stored`."""
-    if stored.epoch > epoch:
-        if not leased:
-            raise SourceError(f"epoch {epoch} is over: epoch {stored.epoch} has taken the position")
-        if not stored.wanted:
-            raise PositionLostError(
-                f"the stored position has epoch {stored.epoch}, but the partition is at epoch "
-                f"{epoch}, as after a copy from another cluster: confirm a position with "
-                "`parti feeds set-position`"
-            )
+    if stored.epoch > epoch and not stored.wanted:
+        raise PositionLostError(
+            f"the stored position has epoch {stored.epoch}, but the partition is at epoch "
+            f"{epoch}, as after a copy from another cluster: confirm a position with "
+            "`parti feeds set-position`"
+        )
     if not stored.wanted and stored.source_partitions != source.partitions:
         raise SourceError(
             f"{source.name} had {stored.source_partitions} partitions and has {source.partitions} "

@@ -36,11 +36,11 @@ class Position(NamedTuple):
 _START: Final = Position(0, datetime.min.replace(tzinfo=UTC))
 
 
-def _changes(found: dict[str, Any]) -> str:
+def _changes(found: dict[str, Any], settings: dict[str, Any]) -> str:
     """Describe the settings that must be replaced, so that the log keeps their old values."""
     return ", ".join(
         f"{name} from {found.get(name)} to {wanted}"
-        for name, wanted in (_ORDERED | _CLEARED).items()
+        for name, wanted in settings.items()
         if found.get(name) != wanted
     )
 
@@ -48,7 +48,8 @@ def _changes(found: dict[str, Any]) -> str:
 class Durable:
     """The name, settings and position of one item's consumer."""
 
-    def __init__(self, item: str, template: str, prefix: str, name: str) -> None:
+    def __init__(self, item: str, template: str, prefix: str, name: str, former: str = "") -> None:
+        """Describe the consumer. An existing one with the narrower filter `former` is widened."""
         subject = PARTITION_ID.sub(lambda _: item, template)
         if bool(prefix) == bool(name):
             raise ValueError("a consumer needs either a prefix= or a durable= name")
@@ -63,7 +64,7 @@ class Durable:
         plain, digest = re.sub("[^A-Za-z0-9_-]", "_", item), hash_named("xxh3")(subject.encode())
         self.name = checked_name(name or f"{prefix}_{plain:.50}_{digest:016x}", "consumer")
         self.done = _START  # all records up to here are done
-        self._subject = subject
+        self._subject, self._former = subject, former or subject
         self._config: dict[str, Any] = {"filter_subject": subject, "ack_policy": "explicit"}
         # Up to this sequence, another program has left several records unacknowledged.
         self._unordered = 0
@@ -76,7 +77,7 @@ class Durable:
         found = info["config"]
         filters = found.get("filter_subjects") or [found.get("filter_subject")]
         if (
-            filters != [self._subject]
+            filters not in ([self._subject], [self._former])
             or found["ack_policy"] == "none"
             or "deliver_subject" in found
         ):
@@ -87,7 +88,10 @@ class Durable:
         self._config = found
         if found.get("max_ack_pending") != 1:
             self.done = _START  # it may have passed an unfinished record
-        if changes := _changes(found):
+        widened = {"filter_subject": self._subject, "filter_subjects": None}
+        widened = {} if filters == [self._subject] else widened
+        if changes := _changes(found, _ORDERED | _CLEARED | widened):
+            self._config = found | widened
             info = await self._save(server, {})
             logger.warning("changed consumer %s of %s: %s", self.name, server.stream, changes)
         pending = info["num_ack_pending"]
