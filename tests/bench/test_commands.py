@@ -35,6 +35,7 @@ SHORT_RUNS = [
     ("members", "idle --members 3 --seconds 1", "PARTITIONS=16, SETTLE_S=0", "mean member"),
     ("nested_calls", "--rounds 1", "CALLS=20", "all partitions"),
     ("overload.__main__", "python --only overload --brief", "", "0 targets missed"),
+    ("static_rate", "", "ROUNDS=1, SECONDS=0.01, SIZES={256: (50, 300)}", "go | JetStream"),
     ("streams", "", "STREAMS=5, ROUNDS=1, PAUSE_S=0.001", "cancellation"),
     ("warm", "cache pauses", "KEYS=100, MOVES=2", "pause with 16 MB"),
 ]
@@ -62,6 +63,7 @@ NEEDS = {
     "against": "http-load",
     "breadth.__main__": "nginx",
     "consumer_rate": "nats-server",
+    "static_rate": "nats-server",
     "entities.__main__": "postgres",
     "feeds": "redis-server",
     "gateway": "nginx",
