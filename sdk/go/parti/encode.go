@@ -71,7 +71,11 @@ func encodeAndRead(pointer any, name string, use purpose) (data json.RawMessage,
 		return nil, nil, readBack(v, use).in(name).or(fmt.Errorf("%s: %w", name, err))
 	}
 	if len(data) > valueBytesMax {
-		return nil, nil, fmt.Errorf("%s has %d bytes, the limit is %d%s", name, len(data), valueBytesMax, largestField(data))
+		cause := largestField(data)
+		if name == "state" {
+			cause += "; keep a growing map in a Map, and a growing slice in a Log"
+		}
+		return nil, nil, fmt.Errorf("%s has %d bytes, the limit is %d%s", name, len(data), valueBytesMax, cause)
 	}
 	if !utf8.Valid(data) { // from a MarshalJSON method or a json.RawMessage
 		return nil, nil, lossy("not UTF-8", "use []byte").in(name)
