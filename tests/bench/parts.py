@@ -122,6 +122,7 @@ PARTS: dict[str, Callable[[Plan, Report], None]] = {
     "messages": messages.measure,
     "network": network.measure,
     "entities": beside_restate.measure,
+    "maps": beside_restate.measure_maps,
     "tls": measure_tls,
     "group": measure_group,
     "kv": measure_kv,

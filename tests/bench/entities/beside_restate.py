@@ -16,9 +16,11 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
+import msgspec
 import pytest
 
 from tests.bench.entities.cluster import WAIT_S, cluster_on
+from tests.bench.entities.meters import ENTRIES, Usage
 from tests.bench.etcd import free_ports
 from tests.bench.report import Report
 from tests.bench.rounds import Plan, Run, alternate
@@ -29,6 +31,7 @@ from tests.programs import program
 from tests.support.postgres import running_postgres
 
 KEYS = 1_024
+METERS_MAX = 64  # one for each caller; each has 10,000 entries to fill
 ARTICLES = 62_500  # 1 MB as MessagePack
 # PostgreSQL refuses to run as root, so a user stays that user in the namespace.
 UNSHARE = ["unshare", "--net", *(["--map-current-user", "--keep-caps"] if os.geteuid() else [])]
@@ -38,6 +41,15 @@ _WITH_LOOPBACK = ["sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 
 def measure(plan: Plan, report: Report) -> None:
     """(l): entities, compared with Restate."""
+    _in_namespace("entities", plan, report)
+
+
+def measure_maps(plan: Plan, report: Report) -> None:
+    """(l): a turn that reads and writes a few entries of a large map, compared with Restate."""
+    _in_namespace("maps", plan, report)
+
+
+def _in_namespace(part: str, plan: Plan, report: Report) -> None:
     if plan.alone:
         return
     inside = [*UNSHARE, *_WITH_LOOPBACK]
@@ -48,14 +60,17 @@ def measure(plan: Plan, report: Report) -> None:
         pytest.skip(f"Restate may run only in a network namespace, and none can be made: {why}")
     for name in _PROGRAMS:
         program(name)  # nothing can be installed inside
-    command = [*inside, sys.executable, "-m", __name__]
+    command = [*inside, sys.executable, "-m", __name__, part]
     done = subprocess.run(command, input=pickle.dumps(plan), stdout=subprocess.PIPE, check=True)
     report.add(pickle.loads(done.stdout))
 
 
 @contextmanager
-def running_restate() -> Iterator[str]:
-    """Start Restate and its handlers; yield a URL in which `{}` stands for a kind and a method."""
+def running_restate(meters: int = 0) -> Iterator[str]:
+    """Start Restate and its handlers; yield a URL in which `{}` stands for a kind and a method.
+
+    It fills that many objects of the kind `Meter`, or else the one of the kind `Stock`.
+    """
     require_only_loopback("Restate")
     ingress, admin, fabric, handlers = free_ports(4)
     settings = {
@@ -80,7 +95,13 @@ def running_restate() -> Iterator[str]:
             stack.callback(_stop, process)
         _post(f"http://127.0.0.1:{admin}/deployments", {"uri": f"http://127.0.0.1:{handlers}"})
         url = f"http://127.0.0.1:{ingress}/{{}}/KEY/{{}}"
-        _post(url.format("Stock", "fill").replace("KEY", "0"), ARTICLES)
+        if not meters:
+            _post(url.format("Stock", "fill").replace("KEY", "0"), ARTICLES)
+        # A handler would write a journal entry for each key, and take many times as long.
+        state = dict.fromkeys(map(str, range(ENTRIES)), (*msgspec.json.encode(Usage()),))
+        for key in map(str, range(meters)):
+            filled = {"object_key": key, "new_state": state}
+            _post(f"http://127.0.0.1:{admin}/services/Meter/state", filled)
         yield url
 
 
@@ -96,6 +117,18 @@ def running_entities(database: str) -> Iterator[str]:
         address = stack.enter_context(cluster_on(store, members=1)).addresses("m1").http
         url = f"http://{address}/v1/entities/{{}}/{{}}?key=KEY"
         _post(url.format("Stock", "fill").replace("KEY", "0"), [ARTICLES])
+        yield url
+
+
+@contextmanager
+def running_meters(count: int) -> Iterator[str]:
+    """Like `running_entities` on PostgreSQL, with that many filled entities of the kind `Meter`."""
+    with running_postgres() as postgres, cluster_on(postgres.url, "meters", 1) as cluster:
+        url = f"http://{cluster.addresses('m1').http}/v1/entities/{{}}/{{}}?key=KEY"
+        for key in map(str, range(count)):
+            _post(url.format("Meter", "fill").replace("KEY", key), [])
+        for statement in ("VACUUM ANALYZE", "CHECKPOINT"):  # which would else run amid the rounds
+            postgres.sql(statement)
         yield url
 
 
@@ -131,10 +164,26 @@ def _compare(plan: Plan) -> Report:
     return report
 
 
+def _compare_maps(plan: Plan) -> Report:
+    report, title = Report(), f"20 reads and 2 writes of {ENTRIES:,} entries on PostgreSQL"
+    callers = [count for count in plan.in_flight if count <= METERS_MAX]
+    meters = max(callers, default=0)
+    with ExitStack() as stack:
+        sides = [Side.start(stack, run(meters)) for run in (running_meters, running_restate)]
+        for in_flight in callers:
+            seconds = plan.seconds * (4 if in_flight > 1 else 1)
+            ours, theirs = (x.runner(calls, "Meter", in_flight, meters, seconds) for x in sides)
+            for warm_up in (ours, theirs) * 2:
+                warm_up()
+            runs = Run(f"(l) {title}", ours, title), Run("(l) Restate, Meter", theirs, "Restate")
+            alternate(plan, report, in_flight, runs[:1], runs[1:], by_rate=True)
+    return report
+
+
 def _post(url: str, body: object) -> None:
     """Post JSON until the server, which may still be starting, accepts it."""
     headers = {"content-type": "application/json"}
-    request = Request(url, json.dumps(body).encode(), headers)
+    request = Request(url, msgspec.json.encode(body), headers)
     deadline = time.monotonic() + WAIT_S
     while True:
         try:
@@ -163,4 +212,5 @@ if __name__ == "__main__":
     except PermissionError as refusal:
         pickle.dump(Report(left_out=[str(refusal)]), sys.stdout.buffer)
     else:
-        pickle.dump(_compare(given), sys.stdout.buffer)
+        compare = {"entities": _compare, "maps": _compare_maps}[sys.argv[1]]
+        pickle.dump(compare(given), sys.stdout.buffer)

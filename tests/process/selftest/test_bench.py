@@ -62,16 +62,19 @@ def test_each_kind_of_pause_is_measured(tmp_path: Path) -> None:
 @pytest.mark.external
 @pytest.mark.long  # installs Restate, which only the benchmark needs
 @pytest.mark.alone
-def test_entities_are_measured_beside_restate(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("options", "rows"), [(["entities"], 3), (["maps", "--in-flight", "1,2"], 2)]
+)
+def test_entities_are_measured_beside_restate(tmp_path: Path, options, rows) -> None:
     for name in ("restate-server", "granian", "calls_go"):
         program(name)
-    command = [sys.executable, "-m", "tests.bench", "--quick", "--only", "entities"]
+    command = [sys.executable, "-m", "tests.bench", "--quick", "--only", *options]
     run([*command, "--out", str(tmp_path)])
     [path] = tmp_path.glob("*.json")
     written: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
     if written["left_out"]:
         pytest.skip(written["left_out"][0])
-    assert len(written["ratios"]) == 3
+    assert len(written["ratios"]) == rows
     assert all(ratio["median"] > 0 for ratio in written["ratios"].values())
 
 
