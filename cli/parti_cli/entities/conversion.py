@@ -99,8 +99,15 @@ class Conversion:
             after = page["after"]
 
     def _convert(self, key: str) -> Any:
-        payload = {"call": f"{self._kind}.{CONVERT}"}
-        return self._retried(repr(key), ask, self._app, self._settings, key, payload)
+        """Convert an entity, with one call for each page of its maps."""
+        after, is_converted = None, False
+        while True:
+            payload = {"call": f"{self._kind}.{CONVERT}", "kwargs": {"after": after}}
+            answer = self._retried(repr(key), ask, self._app, self._settings, key, payload)
+            after, is_converted = answer.get("after"), is_converted or answer["converted"]
+            if not after or answer["version"] != self._result.version or self._ended.is_set():
+                return answer | {"converted": is_converted}
+            self._progress.note(f"{self._result}; {key!r} is at {after[1]!r} of {after[0]}")
 
     def _retried(self, what: str, send: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         pauses_s = iter(RETRY_PAUSES_S)

@@ -84,6 +84,8 @@ def table(
 ) -> None:
     """Create an SQL table with fields of all entities of KIND, which turns keep current.
 
+    With KIND.MAP, the table has a row for each entry of that map.
+
     A TYPE is text, number, time, date or bool, as in owed:number.
     """
     kubectl, name = target

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
@@ -43,6 +44,14 @@ async def box(store: Tapped) -> AsyncIterator[Sandbox]:
     kinds.GATES.clear()
     async with Sandbox(kinds.Log, kinds.Diary, store=store, drain_timeout=5) as sandbox:
         yield sandbox
+
+
+@pytest.fixture
+def as_command(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+    """Undo what a command changes that imports the application, and the log level of `check`."""
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    monkeypatch.setitem(sys.modules, "__main__", sys.modules["__main__"])
+    caplog.set_level("WARNING", "parti.entities")
 
 
 @pytest.fixture(autouse=True)

@@ -37,6 +37,13 @@ async def command(*arguments, exit_code=0):
     return result.stderr if exit_code else result.stdout
 
 
+async def printed(*arguments, exit_code=0):
+    """Like `command`, but return both outputs together."""
+    result = await asyncio.to_thread(CliRunner().invoke, main, arguments)
+    assert result.exit_code == exit_code, result.output
+    return result.output
+
+
 async def save(store, states, kind="K"):
     """Commit states, each given as its data, as a dict, or as None for a deletion."""
     packed = {k: msgspec.msgpack.encode(x) if type(x) is dict else x for k, x in states.items()}

@@ -16,7 +16,7 @@ from parti.entities._checks.module_kinds import ModuleKinds
 from parti.entities._export import export_kind
 from parti.entities._model.kinds import Kind
 from parti.entities._tables.definition import define
-from parti.entities._tables.manage import create_table, drop_table
+from parti.entities._tables.manage import create_table, drop_table, kind_of_rows
 from parti.entities.stores import store_at
 from parti.entities.stores._scan import open_scan
 
@@ -53,6 +53,8 @@ def table(
     STORE is the database's URL. A TYPE is text, number, time, date or bool, as in owed:number. To
     give a column another name than its field, write due=dueAt:time. Before you rename a field,
     give its new and its old name: due=dueAt,due:time.
+
+    With KIND.MAP, as in Tenant.entries, the table has a row for each entry of that map.
     """
     if replace and drop:
         raise click.UsageError("give --replace or --drop, not both")
@@ -63,9 +65,10 @@ def table(
             found = asyncio.run(drop_table(store, name, _note))
             click.echo(f"The table {name} {'is dropped' if found else 'does not exist'}.")
             return
-        defined = define(kind, name, columns)
+        defined = define(asyncio.run(kind_of_rows(store, kind)), name, columns)
         counts = asyncio.run(create_table(store, defined, _note, replace=replace))
-    click.echo(f"The table {name} follows {kind}. Entities copied: {counts[0].total():,}")
+    rows = "Entries" if defined.map else "Entities"
+    click.echo(f"The table {name} follows {kind}. {rows} copied: {counts[0].total():,}")
     for column, count in zip(defined.columns, counts, strict=True):
         click.echo(
             f"{column.name}: {count['set']:,} set, {count['null']:,} null, "
@@ -77,12 +80,13 @@ def table(
 @click.argument("store")
 @click.argument("kind")
 @click.option("--logs", is_flag=True, help="Also write the entries of each entity's logs.")
+@click.option("--maps", is_flag=True, help="Also write the entries of each entity's maps.")
 @click.option(
     "--module",
     metavar="MODULE",
     help="Convert states and entries to the version of the entity class in this Python module.",
 )
-def export(store: str, kind: str, module: str | None, *, logs: bool) -> None:
+def export(store: str, kind: str, module: str | None, *, logs: bool, maps: bool) -> None:
     """Write each entity of KIND at the URL STORE as a line of JSON: {key, version, state}.
 
     It reads one snapshot, needs no right to write, and wakes no entity.
@@ -92,7 +96,7 @@ def export(store: str, kind: str, module: str | None, *, logs: bool) -> None:
     with _errors_reported(), contextlib.redirect_stdout(sys.stderr):
         current = None if module is None else _kind_in(module, kind)
         count = asyncio.run(
-            export_kind(store, kind, lines.write, _note, logs=logs, current=current)
+            export_kind(store, kind, lines.write, _note, logs=logs, maps=maps, current=current)
         )
         lines.flush()
     _note(f"Entities exported: {count:,}")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import sys
 from datetime import date
 
 import pytest
@@ -22,34 +21,17 @@ from tests.parti.entities.database import fleet, fleet_v1
 from tests.parti.entities.database.fleet import MILE
 from tests.parti.entities.database.fleet_worker import drive
 from tests.parti.entities.databases import on_both
-from tests.parti.entities.table_helpers import command, save
+from tests.parti.entities.table_helpers import command, printed, save
 from tests.parti.entities.tapped import select
 from tests.parti_host.inspection_helpers import run
 from tests.released import renaming
 from tests.released.programs import released
 
+pytestmark = pytest.mark.usefixtures("as_command")
 on_sqlite = pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 CONVERT = "`parti entities convert Vehicle`"
 TABLE = ("Vehicle", "vehicles", "depot:text", "odometer:number")
 RENAMED = ("Vehicle", "vehicles", "depot=site,depot:text", "odometer:number")
-
-
-@pytest.fixture(autouse=True)
-def _undo_imports(monkeypatch):
-    """A command that imports the application changes these two."""
-    monkeypatch.setattr(sys, "path", [*sys.path])
-    monkeypatch.setitem(sys.modules, "__main__", sys.modules["__main__"])
-
-
-@pytest.fixture(autouse=True)
-def _keep_log_level(caplog):
-    caplog.set_level("WARNING", "parti.entities")  # `check` raises it
-
-
-async def printed(*arguments):
-    result = await asyncio.to_thread(CliRunner().invoke, main, arguments)
-    assert result.exit_code == 0, result.output
-    return result.output
 
 
 @pytest.mark.slow

@@ -21,11 +21,13 @@ from parti.entities._checks import differences, shape_check
 from parti.entities._checks.differences import Difference, Differences
 from parti.entities._checks.module_kinds import ModuleKinds
 from parti.entities._checks.omissions import Omissions
+from parti.entities._checks.scanned_maps import ScannedMap
 from parti.entities._limits import VERSION_MAX
 from parti.entities._model.kinds import Kind
 from parti.entities._model.logs import Bounds, Entry
+from parti.entities._model.maps import is_map
 from parti.entities._model.methods import Arguments
-from parti.entities._model.saved_fields import SavedFields, take_lists
+from parti.entities._model.saved_fields import SavedFields, take_dicts, take_lists
 from parti.entities._model.state import Values
 from parti.entities._model.values.codec import Codec, Forms
 from parti.entities._model.values.decoding import Builder
@@ -40,9 +42,11 @@ from parti.entities._runtime.logs import (
     Row,
     check_logs,
 )
+from parti.entities._runtime.maps import DELETE_MAP
 from parti.entities._runtime.newer_fields import DeclaredFields
 from parti.entities._runtime.scanned_logs import ScannedLogs
 from parti.entities.stores import Due, QueryTable, Saved
+from parti.entities.stores._map_rows import map_of
 from parti.entities.stores._scan import Scan, described_versions
 
 FAILS: Final = "fails"
@@ -52,7 +56,8 @@ _CHANGES: Final = "changes"
 _DEFAULT: Final = "default"
 _TABLE: Final = "table"
 _MIXED: Final = "mixed"
-_ORDER: Final = (FAILS, _AMBIGUOUS, _NOT_READ, _TABLE, _MIXED, _CHANGES, _DEFAULT)
+_ORPHANED: Final = "orphaned"
+_ORDER: Final = (FAILS, _AMBIGUOUS, _NOT_READ, _ORPHANED, _TABLE, _MIXED, _CHANGES, _DEFAULT)
 _FINDINGS_MAX: Final = 100  # of each verdict; further ones are only counted
 _PROGRESS_EVERY_S: Final = 5.0
 _VARYING: Final = re.compile(r"\d+|'[^']*'")  # positions and values, which differ between rows
@@ -89,19 +94,24 @@ class DryRun:
         """Read every row of the database, and note the findings."""
         tables, versions = await scan.query_tables(), defaultdict[str, Counter[int]](Counter)
         declared = DeclaredFields(await scan.releases())
-        async for name in scan.kinds():
+        saved_kinds = [name async for name in scan.kinds()]
+        declared.inform_conversions(self._kinds[x] for x in saved_kinds if x in self._kinds)
+        for name in saved_kinds:
             if name in self._kinds:
                 kind = self._kinds[name]
-                declared.inform_conversions([kind])
                 logs = ScannedLogs(scan, kind.logs)
                 async for key, saved in logs.states(name):
                     versions[name][(saved.version - 1) % VERSION_MAX + 1] += 1
                     await self._entity(logs, kind, key, saved)
+            elif of_map := map_of(name):
+                await self._map(ScannedMap(scan, name, of_map), versions[name])
             elif name != ENTRY_KIND:
                 self._note(_NOT_READ, f"all entities of the kind {name}, which has no class", "")
-        for name in sorted({*versions, *(x.kind for x in tables if x.kind in self._kinds)}):
-            own = [table for table in tables if table.kind == name]
-            self._readers_of_saved(self._kinds[name], versions[name], own)
+        for name in sorted({*versions, *(x.kind for x in tables)}):
+            of_kind, place = map_of(name) or (name, "")
+            if of_kind in self._kinds:
+                own = [table for table in tables if table.kind == name]
+                self._readers_of_saved(self._kinds[of_kind], place, versions[name], own)
         async for row in scan.due():
             self._count("reminders and tells")
             self._due(row)
@@ -127,20 +137,20 @@ class DryRun:
         yield f"{self._progress()}; {self._counts[FAILS].total()} failed"
 
     def _readers_of_saved(
-        self, kind: Kind, versions: Counter[int], tables: list[QueryTable]
+        self, kind: Kind, of_map: str, versions: Counter[int], tables: list[QueryTable]
     ) -> None:
-        """Note what query tables and exports, which convert nothing, will show of a kind."""
+        """Note what query tables and exports, which convert nothing, will show of a kind or map."""
+        title = f"{kind.name}.{of_map}" if of_map else kind.name
         for table in tables:
-            lacking = (x[0] for x in table.columns if kind.fields.keys().isdisjoint(x))
-            for field in dict.fromkeys(lacking):
-                text = f"the query table {table.name} shows {kind.name}.{field}"
+            for field in dict.fromkeys(x[0] for x in table.columns if _lacks(kind, of_map, x)):
+                text = f"the query table {table.name} shows {title}.{field}"
                 self._note(_TABLE, f"{text}, which is no field of the class: replace the table", "")
         if min(versions, default=kind.version) < kind.version and (tables or len(versions) > 1):
             readers = "".join(f"the query table {table.name}, " for table in tables)
             readers = f"{readers[:-2]} and exports" if tables else "exports"
             self._note(
                 _MIXED,
-                f"{kind.name} is saved as {described_versions(versions)}, and the class has "
+                f"{title} is saved as {described_versions(versions)}, and the class has "
                 f"version {kind.version}: {readers} mix versions until the workers have it and "
                 f"you run `parti entities convert {kind.name}`",
                 "",
@@ -155,20 +165,31 @@ class DryRun:
             if row.state is not None:
                 self._state(kind, key, row.state, name)
         for log, bounds in row.logs.items():
-            if log in kind.logs:
+            if log in kind.logs and not is_map(bounds):
                 await self._log(logs, kind, log, bounds, name)
-            else:
-                self._note(_NOT_READ, f"the log {kind.name}.{log}", name)
+            elif log not in kind.maps:
+                what = "map" if is_map(bounds) else "log"
+                self._note(_NOT_READ, f"the {what} {kind.name}.{log}", name)
+
+    async def _map(self, scanned: ScannedMap, versions: Counter[int]) -> None:
+        of_kind, of_map = scanned.map
+        kind = self._kinds[of_kind] if of_kind in self._kinds else None
+        async for (key, entry, generation), saved in scanned.rows():
+            name = f"{of_kind} {key!r}"
+            if saved is None:
+                text = f"entries of {scanned.map} belong to no entity; to delete them, run"
+                sql = scanned.deletion(generation)
+                self._note(_ORPHANED, f"{text}: {sql}", name)
+            elif kind is not None and of_map in kind.maps:
+                self._count("entries")
+                versions[saved.version] += 1
+                self._entry(kind, of_map, Entry(*saved), f"{name}, entry {entry!r}")
 
     def _state(self, kind: Kind, key: str, saved: Saved, name: str) -> None:
         if saved.version > kind.version:
             text = f"{kind.name} was saved as version {saved.version}"
             raise TypeError(f"{text}, and the class has version {kind.version}")
-        data, lists = take_lists(saved.data, kind.name, kind.logs)
-        for log, entries in lists.items():
-            self._note(_CHANGES, f"{kind.name}.{log} becomes a log", name)
-            for position, entry in enumerate(entries):
-                self._entry(kind, log, Entry(saved.version, entry), f"{name}, item {position}")
+        data = self._moved_items(kind, saved, name)
         old = SavedFields(data)
         with _reader(kind, lambda one: saved.version < one.version) as reader:
             report = functools.partial(self._keys, name)
@@ -199,6 +220,20 @@ class DryRun:
             self._omissions.examine(
                 kind.name, name, lambda: msgspec.Raw(kind.restored(saved.version, data, key)[0])
             )
+
+    def _moved_items(self, kind: Kind, saved: Saved, name: str) -> bytes:
+        """Read the lists and dicts that have become logs and maps, and return the other fields."""
+        data, lists = take_lists(saved.data, kind.name, kind.logs)
+        for log, entries in lists.items():
+            self._note(_CHANGES, f"{kind.name}.{log} becomes a log", name)
+            for position, entry in enumerate(entries):
+                self._entry(kind, log, Entry(saved.version, entry), f"{name}, item {position}")
+        data, dicts = take_dicts(data, kind.name, kind.maps)
+        for of_map, items in dicts.items():
+            self._note(_CHANGES, f"{kind.name}.{of_map} becomes a map", name)
+            for item, entry in items.items():
+                self._entry(kind, of_map, Entry(saved.version, entry), f"{name}, item {item!r}")
+        return data
 
     def _keys(self, name: str, text: str, *, hides_rows: bool) -> None:
         self._note(_AMBIGUOUS if hides_rows else _CHANGES, text, "" if hides_rows else name)
@@ -263,7 +298,7 @@ class DryRun:
         name = f"{row.kind} {row.key!r}, " + ("a tell" if is_tell else f"reminder {row.name!r}")
         with self._noting(name):
             plan = PLANS.unpack(row.call)
-            if plan.method in (DELETE_ENTRIES, CANCELLED):
+            if plan.method in (DELETE_ENTRIES, DELETE_MAP, CANCELLED):
                 return
             if row.kind not in self._kinds:
                 raise LookupError(f"the kind {row.kind} has no class")
@@ -377,6 +412,14 @@ class DryRun:
 
     def _progress(self) -> str:
         return "read " + ", ".join(f"{what}: {count}" for what, count in self._read.items())
+
+
+def _lacks(kind: Kind, of_map: str, fields: tuple[str, ...]) -> bool:
+    """Return whether a kind, or the records in its map, certainly have none of these fields."""
+    if not of_map:
+        return kind.fields.keys().isdisjoint(fields)
+    place = kind.places().get(of_map)
+    return of_map not in kind.maps or (place is not None and place.names.isdisjoint(fields))
 
 
 def _hook_that_raised(error: Exception) -> str:

@@ -129,6 +129,10 @@ class MapField(LogField):
         state, unknown = self.loader.load(entry.data, self._upgrade(entry.version))
         return self._codec.decode(state)[self.name], state, unknown
 
+    def converted(self, entry: Entry) -> bytes:
+        """Return an older entry in this version. A conversion leaves no unknown data."""
+        return self._codec.saved_form(self.load(entry)[1])
+
     def is_unchanged(self, value: object, state: bytes) -> bool:
         """Return whether a value is still the one that `load` has returned with this encoding.
 

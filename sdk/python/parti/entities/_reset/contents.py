@@ -17,8 +17,9 @@ EMPTIED: Final[tuple[str, ...]] = (
     "parti_call",
     "parti_release",
 )
-# The entries of logs have a reserved kind.
-COUNTS: Final = """SELECT (SELECT count(*) FROM parti_entity WHERE kind <> '~entry'),
+# The entries of logs and maps have reserved kinds.
+COUNTS: Final = """SELECT (SELECT count(*) FROM parti_entity WHERE kind <> '~entry'
+        AND kind NOT LIKE '~%.%'),
     (SELECT count(*) FROM parti_due)"""
 
 

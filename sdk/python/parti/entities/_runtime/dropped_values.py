@@ -5,7 +5,7 @@ record a name belongs to, the value counts. It reads a limited amount, because a
 """
 
 import contextlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
 from itertools import batched, chain
 from typing import Any, Final
 
@@ -13,11 +13,14 @@ import msgspec
 
 from parti.entities import _limits as limits
 from parti.entities._model.field_names import Place
+from parti.entities._model.logs import Bounds
+from parti.entities._model.maps import LAST, KeyRange, is_map, place_of
 from parti.entities._model.saved_fields import SavedFields
 from parti.entities._model.values.plain import VALUE_ERRORS, unpack
 from parti.entities._runtime.code import ServedKind
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.logs import ENTRY_KIND, Row
+from parti.entities._runtime.maps import stored_keys
 from parti.entities._runtime.release_history import Change, Name, digest_of
 from parti.entities.stores import EntityId, Saved
 
@@ -98,16 +101,33 @@ class Search:
             if row.state is not None:
                 self._state(key, row.state)
             for log, bounds in row.logs.items():
-                if ("", log) in self._wanted:
+                is_empty_map = is_map(bounds) and bounds.first == bounds.end
+                if ("", log) in self._wanted and not is_empty_map:
                     self._note(key, ("", log), [bounds.end])
-                positions = range(bounds.first, bounds.end) if self._nested else ()
-                for some in batched(positions, limits.SEARCHED_PAGE_ROWS, strict=False):
-                    for entry in (await self._load(ENTRY_KIND, map(bounds.key, some))).values():
-                        self._fields(key, bytes(entry.data))
-                    if self._is_decided():
-                        return
+                if self._nested:
+                    await self._entries(key, bounds)
         except VALUE_ERRORS:
             self._reason = self._reason or f"the entity {key[:80]!r} cannot be searched for them"
+
+    async def _entries(self, key: str, bounds: Bounds) -> None:
+        async with contextlib.aclosing(self._pages(key, bounds)) as pages:
+            async for kind, keys in pages:
+                if self._is_decided():
+                    return
+                for entry in (await self._load(kind, keys)).values():
+                    self._fields(key, bytes(entry.data))
+
+    async def _pages(self, key: str, bounds: Bounds) -> AsyncGenerator[tuple[str, Iterable[str]]]:
+        """Yield the kind and the keys of the rows of a log or a map, a page at a time."""
+        size, entity = limits.SEARCHED_PAGE_ROWS, (self._kind.name, key)
+        if not is_map(bounds):
+            for some in batched(range(bounds.first, bounds.end), size, strict=False):
+                yield ENTRY_KIND, map(bounds.key, some)
+            return
+        (kind, prefix), after = place_of(entity, bounds), ""
+        while keys := await stored_keys(self._common, entity, bounds, KeyRange(after, LAST, size)):
+            yield kind, [prefix + one for one in keys]
+            after = keys[-1]
 
     def _state(self, key: str, state: Saved) -> None:
         self._fields(key, bytes(state.data))

@@ -40,6 +40,7 @@ from parti.entities._runtime.maps import (
 )
 from parti.entities._runtime.records import Effect, LoadedEntity, due_row, until_saved
 from parti.entities.stores import Due, EntityId, Saved, revision_of
+from parti.entities.stores._map_rows import map_of
 
 ENTRY_KIND: Final = "~entry"
 # The method of the reminder that deletes rows. A release without logs finds no method of that name,
@@ -84,6 +85,11 @@ class Row(NamedTuple):
             return self.state
         version, data = self.state or (max(log.version for log in self.logs.values()), b"")
         return Saved(version + limits.VERSION_MAX, pack(_Wrapped({**self.logs}, data)))
+
+
+def holds_entries(kind: str) -> bool:
+    """Return whether the rows of a kind are the entries of logs or of a map, and not entities."""
+    return kind == ENTRY_KIND or map_of(kind) is not None
 
 
 def open_logs(

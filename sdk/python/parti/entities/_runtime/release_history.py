@@ -131,13 +131,13 @@ class History:
                 change.defaults[name] = digests.pop()
         return change
 
-    def removed_fields(self, kind: str, own: KindRecord) -> set[str]:
-        """Return the kind's own fields that its last release had, unless this one is a rollback."""
+    def removed_fields(self, kind: str, own: KindRecord) -> set[Name]:
+        """Return the fields that the kind's last release had, unless this one is a rollback."""
         records = [*self._records(kind)]
         has_served = any(self._is_same(kind, own, x) for x in records)
         if not records or (has_served and own.version <= records[-1].version):
             return set()
-        return {name for place, name in _only_in(records[-1], own) if not place}
+        return _only_in(records[-1], own)
 
     def _is_same(self, kind: str, own: KindRecord, other: KindRecord) -> bool:
         """Return whether a record has the same names wherever any release has had others.

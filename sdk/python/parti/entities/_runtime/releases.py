@@ -23,6 +23,7 @@ from parti.entities._runtime.release_history import (
     digest_of,
 )
 from parti.entities.stores import QueryTable
+from parti.entities.stores._map_rows import map_of, title_of
 
 _START_OVER: Final = "In development, `parti entities reset STORE` deletes all saved entities"
 
@@ -96,21 +97,33 @@ class Releases:
         removed = {name: history.removed_fields(name, kind) for name, kind in kinds.items()}
         if not any(removed.values()):
             return []
-        return [
-            _blanked_column(table, min(gone))
-            for table in await self._common.ask(self._common.database.query_tables())
-            for fields in table.columns
-            if (gone := removed.get(table.kind, set()).intersection(fields))
-            and self._places[table.kind][""].names.isdisjoint(fields)
-        ]
+        found = []
+        for table in await self._common.ask(self._common.database.query_tables()):
+            kind, place = map_of(table.kind) or (table.kind, "")
+            if ("", place) in removed.get(kind, ()):
+                found.append(_abandoned_table(table))
+            for fields in table.columns:
+                gone = [x for x in fields if (place, x) in removed.get(kind, ())]
+                if gone and self._places[kind][place].names.isdisjoint(fields):
+                    found.append(_blanked_column(table, min(gone)))
+        return found
 
 
 def _blanked_column(table: QueryTable, field: str) -> str:
+    title = title_of(table.kind)
     return (
-        f"this release drops the field `{field}` of {table.kind}, which the query table "
-        f"{table.name} shows: first run `python -m parti.entities table STORE {table.kind} "
+        f"this release drops the field `{field}` of {title}, which the query table "
+        f"{table.name} shows: first run `python -m parti.entities table STORE {title} "
         f"{table.name} COLUMNS --replace`, without that column or with the field's new and old "
         f"name, as in COLUMN=NEW,{field}:TYPE"
+    )
+
+
+def _abandoned_table(table: QueryTable) -> str:
+    title = title_of(table.kind)
+    return (
+        f"this release drops the map {title}, which the query table {table.name} shows: first run "
+        f"`python -m parti.entities table STORE {title} {table.name} --drop`"
     )
 
 

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Container, Iterator
 import msgspec
 
 from parti.entities._model.logs import Bounds
+from parti.entities._model.maps import is_map
 from parti.entities._runtime.logs import ENTRY_KIND, Row
 from parti.entities.stores import Saved
 from parti.entities.stores._scan import PAGE_ROWS, Scan
@@ -55,7 +56,7 @@ class ScannedLogs:
         except msgspec.DecodeError:  # which the caller reports when it reaches this entity
             return []
         wanted = (log for name, log in logs.items() if names is None or name in names)
-        return [log for log in wanted if log.end - log.first < PAGE_ROWS]
+        return [log for log in wanted if log.end - log.first < PAGE_ROWS and not is_map(log)]
 
 
 def _keys(log: Bounds) -> Iterator[str]:

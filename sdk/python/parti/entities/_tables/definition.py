@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple, Protocol
 
 from parti.entities.stores._columns import DRAFT_PREFIX, ID_PREFIX, TYPES, Column, Copied
+from parti.entities.stores._map_rows import EntryId, MapName, map_of
 
 NAME_BYTES_MAX: Final = 63  # PostgreSQL would silently shorten a longer name
 PAGE_ROWS: Final = 250  # turns can wait for one page of a fill
@@ -15,10 +16,20 @@ class Table(NamedTuple):
     """A query table. Its triggers and other parts are named by its random `id`."""
 
     name: str
-    kind: str
+    kind: str  # of its rows, which for a map is like `~Tenant.entries`
     columns: Sequence[Column]
     id: str
     in_place: bool = False  # it exists, and the fill only corrects its rows
+
+    @property
+    def map(self) -> MapName | None:
+        """The map whose entries it shows, or None if it shows entities."""
+        return map_of(self.kind)
+
+    @property
+    def ids(self) -> tuple[str, ...]:
+        """The columns that come from a row's key. The first two are the primary key."""
+        return _ids(self.kind)
 
     @property
     def draft(self) -> str:
@@ -103,7 +114,7 @@ def define(kind: str, name: str, columns: Sequence[str]) -> Table:
         raise ValueError(f"the table's name comes before its columns, such as {name!r}")
     if "." in name:
         raise ValueError(f"the name {name!r} has a dot: a table is in the schema of the entities")
-    parsed, taken = [*map(_column, columns)], {"key", "version"}
+    parsed, taken = [*map(_column, columns)], {*_ids(kind), "version"}
     for column in parsed:
         if column.name.lower() in taken:
             example = f"other_name={','.join(column.fields)}:{column.type}"
@@ -115,6 +126,10 @@ def define(kind: str, name: str, columns: Sequence[str]) -> Table:
 def draft_prefix(name: str) -> str:
     """Return how the names of all drafts of a table begin."""
     return f"{DRAFT_PREFIX}{hashlib.sha256(name.encode()).hexdigest()[:16]}_"
+
+
+def _ids(kind: str) -> tuple[str, ...]:
+    return EntryId._fields if map_of(kind) else ("key",)
 
 
 def _column(text: str) -> Column:

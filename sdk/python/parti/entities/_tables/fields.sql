@@ -120,6 +120,16 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded THEN  -- damaged, or enc
     RETURN array_fill('o'::text, ARRAY[cardinality(names)]);
 END $$;
 
+-- Return the value of a map's entry as a state, given where it begins in JSON and in MessagePack. A
+-- value without fields becomes the field "value".
+CREATE OR REPLACE FUNCTION parti_entry(json_at int, packed_at int, data bytea) RETURNS bytea
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN substr(data, 1, 1) = '{' THEN
+        CASE WHEN substr(data, json_at, 1) = '{' THEN substr(data, json_at, length(data) - json_at)
+        ELSE '{"value":'::bytea || substr(data, json_at) END
+    WHEN encode(substr(data, packed_at, 1), 'hex') ~ '^(?:8|d[ef])' THEN substr(data, packed_at)
+    ELSE decode('81a5', 'hex') || 'value'::bytea || substr(data, packed_at) END $$;
+
 CREATE OR REPLACE FUNCTION parti_text(field text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN field LIKE 's%' THEN substr(field, 2) END $$;
 

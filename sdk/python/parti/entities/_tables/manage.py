@@ -1,19 +1,49 @@
 """Creates, replaces and drops query tables, on either database."""
 
+import asyncio
 import contextlib
 import time
 from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
+from parti.entities._model.maps import rows_kind
+from parti.entities._runtime.release_history import History
 from parti.entities._tables.definition import Database, Table, draft_prefix
 from parti.entities.stores._columns import Status
 from parti.entities.stores._scan import check_kind, described_versions
 from parti.entities.stores._urls import split_url, store_at
 
 PROGRESS_EVERY_S: Final = 5.0
+_LOOKUP_S_MAX: Final = 60.0
 
 Note = Callable[[str], None]  # receives progress and warnings
+
+
+async def kind_of_rows(url: str, given: str) -> str:
+    """Return the kind of the rows that `KIND` or `KIND.MAP` names; raise ValueError.
+
+    The name of a kind may have dots, so only the database can tell the two forms apart.
+    """
+    kind, _, name = given.rpartition(".")
+    if not kind:
+        return given
+    store = store_at(url)
+    try:
+        async with asyncio.timeout(_LOOKUP_S_MAX):
+            known, history = {*await store.kinds()}, History(await store.releases())
+    finally:
+        await store.close()
+    known.update(x for release in history.recorded for x in release.kinds)
+    if given in known:
+        return given
+    if kind in known:
+        return rows_kind(kind, name)
+    others = ", ".join(sorted(x for x in known if not x.startswith("~")))
+    raise ValueError(
+        f"the database knows neither a kind {kind!r} with a map nor a kind {given!r}"
+        f"{others and f', only {others}'}: correct the name, or first start a worker that has it"
+    )
 
 
 async def create_table(
@@ -41,7 +71,8 @@ async def create_table(
         await _remove_unused(database, note)
         if len(versions) > 1:
             text = f"the table mixes {described_versions(versions)}, whose fields may differ"
-            note(f"Warning: {text}. Run `parti entities convert {table.kind}` to get one version.")
+            kind = table.map.kind if table.map else table.kind
+            note(f"Warning: {text}. Run `parti entities convert {kind}` to get one version.")
         return counts
 
 
@@ -130,7 +161,7 @@ async def _drop_drafts(database: Database, name: str, note: Note) -> bool:
 async def _fill(
     database: Database, table: Table, note: Note
 ) -> tuple[list[Counter[Status]], Counter[int]]:
-    """Copy all entities; count the statuses of each column, and the versions."""
+    """Copy all rows; count the statuses of each column, and the versions."""
     counts, versions = [Counter[Status]() for _ in table.columns], Counter[int]()
     after: str | None = ""
     noted_s = time.monotonic()
@@ -141,7 +172,7 @@ async def _fill(
             count.update(statuses[number] for _, statuses in rows)
         if time.monotonic() - noted_s >= PROGRESS_EVERY_S:
             noted_s = time.monotonic()
-            note(f"{counts[0].total():,} entities copied")
+            note(f"{counts[0].total():,} {'entries' if table.map else 'entities'} copied")
     return counts, versions
 
 

@@ -14,6 +14,9 @@ new table's columns.
 
 from typing import Final
 
+# Whether the column in scope is a part of the primary key.
+_IN_KEY: Final = """EXISTS (SELECT FROM pg_constraint
+    WHERE (conrelid, contype) = (attrelid, 'p') AND attnum = ANY (conkey))"""
 _OLD: Final = """
 WITH old AS (SELECT * FROM pg_class WHERE oid = $1::text::regclass),
 fields AS (
@@ -72,8 +75,8 @@ UNION SELECT format(setting, attname) FROM fields f JOIN pg_type t ON t.oid = at
 LATERAL (VALUES
     ('column %I with the type ' || replace(atttypid::regtype::text, '%', '%%'), NOT is_kept),
     ('the precision of column %I', atttypmod <> -1),
-    ('NOT NULL on column %I', attnotnull AND attname NOT IN ('key', 'version')),
-    ('the collation of column %I', attcollation <> CASE WHEN attname = 'key'
+    ('NOT NULL on column %I', attnotnull AND attname <> 'version' AND NOT {_IN_KEY}),
+    ('the collation of column %I', attcollation <> CASE WHEN {_IN_KEY}
         THEN 'pg_catalog."C"'::regcollation::oid ELSE typcollation END),
     ('the statistics settings of column %I', attstattarget >= 0 OR attoptions NOTNULL),
     ('the storage settings of column %I',
@@ -82,7 +85,7 @@ LATERAL (VALUES
 ORDER BY 1"""
 
 # What can reject a turn or act on it. A constraint's own index and triggers are not listed again.
-GUARDS: Final = """
+GUARDS: Final = f"""
 SELECT pg_describe_object('pg_constraint'::regclass, oid, 0) FROM pg_constraint
 WHERE conrelid = $1::text::regclass AND contype NOT IN ('p', 'n')
 UNION SELECT pg_describe_object('pg_class'::regclass, indexrelid, 0) FROM pg_index
@@ -92,7 +95,7 @@ UNION SELECT pg_describe_object('pg_trigger'::regclass, oid, 0) FROM pg_trigger
 WHERE tgrelid = $1::text::regclass AND NOT tgisinternal
 UNION SELECT format('NOT NULL on column %I', attname) FROM pg_attribute
 WHERE attrelid = $1::text::regclass AND attnum > 0 AND attnotnull
-    AND attname NOT IN ('key', 'version')
+    AND attname <> 'version' AND NOT {_IN_KEY}
 ORDER BY 1"""
 
 # The id and the function of a table that follows the kind `$4` and has all the new one's columns.

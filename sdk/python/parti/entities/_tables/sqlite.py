@@ -71,7 +71,7 @@ class SqliteTables:
     async def matches(self, table: Table) -> bool:
         is_same = (table.name, table.kind, [*table.columns]) in await self._write(definitions)
         names = await self._column("SELECT name FROM pragma_table_info(?)", table.name)
-        return is_same and {"key", "version", *(x.name for x in table.columns)} <= set(names)
+        return is_same and {*table.ids, "version", *(x.name for x in table.columns)} <= set(names)
 
     async def guards(self, name: str) -> list[str]:
         return await self._column(_GUARDS, name)
@@ -89,6 +89,7 @@ class SqliteTables:
         if table.in_place:
             return
         declared = "".join(f", {quoted(x.name)} {_TYPES[x.type]}" for x in table.columns)
+        ids = "".join(f"{name} TEXT NOT NULL, " for name in table.ids)
         kind = _literal(table.kind)
         columns = _literal(json.dumps([(x.name, x.fields[-1], x.type) for x in table.columns]))
         preferred = _literal(json.dumps({x.name: x.fields[:-1] for x in table.columns}))
@@ -101,7 +102,8 @@ class SqliteTables:
         )
         await self._script(
             f"""CREATE TABLE {table.draft} (
-                key TEXT NOT NULL PRIMARY KEY, version INTEGER NOT NULL{declared})""",
+                {ids}version INTEGER NOT NULL{declared},
+                PRIMARY KEY ({", ".join(table.ids[:2])}))""",
             f"CREATE TRIGGER {table.id} AFTER DELETE ON {table.draft} WHEN 0 BEGIN SELECT 1; END",
             f"INSERT INTO parti_query_table VALUES ('{table.id}', {kind}, {columns})",
             f"INSERT INTO parti_query_fields VALUES ('{table.id}', {preferred})",
@@ -112,7 +114,7 @@ class SqliteTables:
         def copy(database: Any) -> tuple[str | None, list[Copied]]:
             with closing(database.execute(_PAGE, (table.kind, after))) as cursor:
                 rows = next_page(cursor, PAGE_ROWS)
-            copied = copy_rows(database, table.filled, table.columns, rows)
+            copied = copy_rows(database, table.filled, table.kind, table.columns, rows)
             return rows[-1][0] if rows else None, copied
 
         began_s = time.monotonic()

@@ -23,6 +23,7 @@ Copied = tuple[int, Sequence[Status]]  # a row's version, and the status of each
 
 ID_PREFIX: Final = "parti_table_"  # of a query table's triggers and other parts
 DRAFT_PREFIX: Final = "parti_draft_"  # of its name while it is filled
+WHOLE_VALUE: Final = "value"  # the field that shows an entry's value if that has no fields
 
 _NUMBER: Final = re.compile(r"-?\d+(\.\d+)?([eE][-+]?\d{1,3})?", re.ASCII)
 _NUMBER_MAX: Final = Decimal(repr(sys.float_info.max))
@@ -33,6 +34,7 @@ _TIME: Final = re.compile(
 )
 _DATE: Final = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 _NOT_TEXT: Final = re.compile(r"[\x00\ud800-\udfff]")
+_MAP_TAGS: Final = frozenset({*range(0x80, 0x90), 0xDE, 0xDF})  # in MessagePack
 _ERRORS: Final = (msgspec.DecodeError, ValueError, LookupError, OverflowError, RecursionError)
 
 
@@ -61,14 +63,16 @@ def quoted(name: str) -> str:
 
 
 def read_columns(
-    version: int, data: bytes, columns: Sequence[Column]
+    version: int, data: bytes, columns: Sequence[Column], of_map: str = ""
 ) -> list[tuple[object, Status]]:
-    """Return the value and status of each column of a row."""
+    """Return the value and status of each column of an entity's row, or of a map's."""
     try:
         if version > VERSION_MAX:  # an entity with logs
             data = msgspec.msgpack.decode(_msgpack_fields(data)["state"], type=bytes)
         data = data or b"{}"
         fields = _json_fields(data.decode()) if data[:1] == b"{" else _msgpack_fields(data)
+        if of_map:
+            fields = _fields_of_value(fields[of_map])
     except _ERRORS:
         return [(None, "other")] * len(columns)
     found: list[tuple[object, Status]] = []
@@ -80,6 +84,13 @@ def read_columns(
         else:
             found.append((None, "absent"))
     return found
+
+
+def _fields_of_value(value: Any) -> Any:
+    """Return the fields of an entry's value. A value without fields is the field `value`."""
+    if type(value) is Raw and memoryview(value)[0] in _MAP_TAGS:
+        return _msgpack_fields(value)
+    return value if type(value) is dict else {WHOLE_VALUE: value}
 
 
 def _read(saved: Any, wanted: str) -> tuple[object, Status]:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from parti.entities.stores._interface import Due, QueryTable, Saved
+from parti.entities.stores._map_rows import map_of, title_of
 from parti.entities.stores._pages import PAGE_BYTES, next_page, page_query
 from parti.entities.stores._postgres_tables import TABLES_QUERY, tables_in
 from parti.entities.stores._urls import split_url
@@ -88,6 +89,11 @@ class Scan(ABC):
                 yield Due(kind, key, name, at_ms, call, bucket, hash_high, hash_low)
             after = rows[-1][:3]
 
+    async def has_due(self, kind: str, key: str, name: str) -> bool:
+        """Return whether a reminder or tell is stored."""
+        query = "SELECT 1 FROM parti_due WHERE kind = $1 AND key = $2 AND name = $3"
+        return bool(await self._fetch(query, kind, key, name))
+
     @abstractmethod
     async def query_tables(self) -> list[QueryTable]:
         """Return the query tables that are complete, in the order of their names."""
@@ -112,13 +118,17 @@ class Scan(ABC):
 
 
 def check_kind(kind: str, saved: Sequence[str], note: Callable[[str], None]) -> None:
-    """Warn of a kind without saved entities; raise ValueError if only its letter case is wrong."""
+    """Warn of a kind without saved rows; raise ValueError if only its letter case is wrong."""
     if kind in saved:
         return
     text = f"the database has no entity of the kind {kind!r}"
-    if similar := [name for name in saved if name.casefold() == kind.strip().casefold()]:
+    titles = [name for name in saved if not name.startswith("~")]
+    if of_map := map_of(kind):
+        text = f"the database has no entry of the map {str(of_map)!r}"
+        titles = [title_of(name) for name in saved if map_of(name)]
+    if similar := [x for x in titles if x.casefold() == title_of(kind).strip().casefold()]:
         raise ValueError(f"{text}: write {similar[0]}")
-    others = ", ".join(name for name in saved if not name.startswith("~"))
+    others = ", ".join(titles)
     note(f"Warning: {text}, {f'only of {others}' if others else 'nor of any other'}.")
 
 

@@ -19,6 +19,7 @@ from typing import Any, Final
 from parti.entities._limits import VERSION_MAX
 from parti.entities.stores._columns import DRAFT_PREFIX, Column, Copied, quoted, read_columns
 from parti.entities.stores._interface import QueryTable
+from parti.entities.stores._map_rows import EntryId, entry_id, map_of
 from parti.entities.stores._pages import next_page
 
 _PAGE_ROWS: Final = 256
@@ -28,6 +29,10 @@ SELECT tbl_name, kind, columns, id FROM sqlite_master JOIN parti_query_table ON 
 """
 _CHANGED: Final = """
 SELECT key, version, data FROM parti_changed LEFT JOIN parti_entity USING (kind, key) WHERE kind = ?
+"""
+# Whether an entity's row names the random generation of a map.
+_IS_CURRENT: Final = """
+SELECT 1 FROM parti_entity WHERE kind = ? AND key = ? AND instr(data, CAST(? AS BLOB))
 """
 
 
@@ -75,34 +80,53 @@ def copy_changes(database: sqlite3.Connection) -> None:
     for name, kind, columns in definitions(database):
         with closing(database.execute(_CHANGED, (kind,))) as changed:
             while rows := next_page(changed, _PAGE_ROWS):
-                copy_rows(database, name, columns, rows)
+                copy_rows(database, name, kind, columns, rows)
     database.execute("DELETE FROM parti_changed")
 
 
 def copy_rows(
     database: sqlite3.Connection,
     table: str,
+    kind: str,
     columns: Sequence[Column],
     rows: Sequence[Any],
 ) -> list[Copied]:
-    """Write keys, versions and data into a table, or delete the keys that have no data."""
+    """Write keys, versions and data into a table, or delete the keys that have no data.
+
+    Of a map, only the rows of its current generation are written, and a deletion removes only its
+    own generation. So the late deletion of a cleared map's rows spares new entries.
+    """
+    of_map = map_of(kind)
+    ids = EntryId._fields if of_map else ("key",)
+    delete = f"DELETE FROM {quoted(table)} WHERE {' AND '.join(f'{x} = ?' for x in ids)}"
     values: list[object] = []
     copied: list[Copied] = []
     for key, version, data in rows:
+        name: Sequence[str] = entry_id(key) if of_map else (key,)
         if data is None:
-            database.execute(f"DELETE FROM {quoted(table)} WHERE key = ?", (key,))
-        else:
-            read = read_columns(version, data, columns)
+            database.execute(delete, name)
+        elif not of_map or database.execute(_IS_CURRENT, (of_map.kind, *name[::2])).fetchall():
+            read = read_columns(version, data, columns, of_map.name if of_map else "")
             of_state = (version - 1) % VERSION_MAX + 1
-            values += (key, of_state, *(value for value, _ in read))
+            values += (*name, of_state, *(value for value, _ in read))
             copied.append((of_state, [status for _, status in read]))
-    names = ["version", *(quoted(name) for name, _, _ in columns)]
+    names = [*ids[2:], "version", *(quoted(column.name) for column in columns)]
+    _upsert(database, table, ids[:2], names, values)
+    return copied
+
+
+def _upsert(
+    database: sqlite3.Connection,
+    table: str,
+    primary: Sequence[str],
+    names: Sequence[str],
+    values: Sequence[object],
+) -> None:
+    """Write rows, given as one list of values, with the primary key before the other columns."""
     old, new = (", ".join(f"{row}.{x}" for x in names) for row in ("t", "excluded"))
-    width = len(names) + 1
+    keys, others, width = ", ".join(primary), ", ".join(names), len(primary) + len(names)
     for some in batched(values, _VARIABLES_MAX // width * width, strict=False):
         marks = ",".join([f"({','.join('?' * width)})"] * (len(some) // width))
-        statement = f"""INSERT INTO {quoted(table)} AS t (key, {", ".join(names)}) VALUES {marks}
-            ON CONFLICT (key) DO UPDATE SET ({", ".join(names)}) = ({new})
-            WHERE ({old}) IS NOT ({new})"""
+        statement = f"""INSERT INTO {quoted(table)} AS t ({keys}, {others}) VALUES {marks}
+            ON CONFLICT ({keys}) DO UPDATE SET ({others}) = ({new}) WHERE ({old}) IS NOT ({new})"""
         database.execute(statement, some)
-    return copied

@@ -3,8 +3,9 @@
 from parti.entities._model.activity import Turn
 from parti.entities._model.kinds import Kind
 from parti.entities._model.logs import Logs
-from parti.entities._model.map_field import OpenMap
+from parti.entities._model.map_field import MapField, OpenMap
 from parti.entities._model.maps import LogsAndMaps
+from parti.entities._runtime.code import Outdated
 from parti.entities._runtime.python import instances
 from parti.entities._runtime.records import LoadedEntity
 
@@ -30,6 +31,21 @@ def write_values(turn: Turn, maps: LogsAndMaps) -> None:
         turn.unknown.in_maps = [[*opened.values.values()] for opened in _opened(maps)]
     for opened in _opened(maps):
         maps.write(opened.own.name, opened.changes(turn.unknown))
+
+
+def convert_entries(logs: Logs | None, kind: Kind, outdated: Outdated) -> None:
+    """Write entries that were looked up in the kind's version; raise ValueError if one fails."""
+    for name, entries in outdated.items():
+        field, converted = kind.entries_of(name), {}
+        assert isinstance(logs, LogsAndMaps)
+        assert isinstance(field, MapField)
+        for key, entry in entries.items():
+            try:
+                converted[key] = field.converted(entry)
+            except Exception as error:  # noqa: BLE001 - whatever the application's conversion raises
+                text = f"the entry {key[:80]!r} of {field.title}: {type(error).__name__}: {error}"
+                raise ValueError(text) from None
+        logs.write(name, converted)
 
 
 def is_edited(logs: Logs | None) -> bool:
