@@ -56,6 +56,7 @@ RUN: dict[str, dict[str, str]] = {
     ),
     "docs/build/entities/query-tables.md": {"sql": "manual/test_recipes.py"},
     "examples/shop/README.md": {"console": "manual/test_recipes.py"},
+    "examples/metering/README.md": {"console": "examples/test_metering.py"},
     "examples/tickets/README.md": {"console": "examples/test_tickets.py"},
     "docs/build/fencing.md": {
         "sql": _HERE,
