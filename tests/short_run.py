@@ -93,6 +93,7 @@ GROUPS: Final = {
             "process/watching/test_incidents.py",
             "process/watching/test_page.py",
             "process/watching/test_page_faults.py",
+            "process/watching/test_page_incident.py",
             "process/watching/test_page_lookup.py",
             "process/watching/test_page_use.py",
             "process/watching/test_users_text.py",

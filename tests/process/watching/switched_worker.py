@@ -1,6 +1,7 @@
-"""The application of the live page's tests: `messages`, `entities` or `server`, and a folder.
+"""The application of the live page's tests: `messages`, `entities`, `bills` or `server`.
 
-A file in the folder switches a fault on: `exits`, or `fails` or `unhealthy` with a member's name.
+Its second argument is a folder. A file there switches a fault on: `exits`, or `fails` or
+`unhealthy` with a member's name. The file `fixed` lets bills be paid.
 """
 
 from __future__ import annotations
@@ -12,6 +13,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import parti
+from parti.entities import _limits as limits
+from parti_common.net.backoff import Schedule
 
 
 def is_on(switch: str) -> bool:
@@ -39,6 +42,24 @@ class Order(parti.Entity):
         pass
 
 
+class Bill(parti.Entity):
+    paid: int = 0
+
+    async def open(self, others: int, payer: str) -> None:
+        for number in range(others):
+            self.tell(Bill.expire_tomorrow, f"{number:03}")
+        for _ in range(3):
+            self.tell(Bill.pay, payer, 5)
+
+    async def expire_tomorrow(self) -> None:
+        self.remind(Bill.expire_tomorrow, after=86_400)
+
+    async def pay(self, cents: int) -> None:
+        if not is_on("fixed"):
+            raise KeyError("currency")
+        self.paid += cents
+
+
 class Server(BaseHTTPRequestHandler):
     """Replies with the partition of the request, behind the gateway or as an HTTP worker."""
 
@@ -64,6 +85,10 @@ if __name__ == "__main__":
         sys.exit("a bad release")
     if sys.argv[1] == "server":
         ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Server).serve_forever()
+    elif sys.argv[1] == "bills":
+        # As after many failures: only the database knows of the failure until the next attempt.
+        limits.DUE_FAILURES_REPORTED, limits.DUE_RETRIES = 1, Schedule(500_000, 512_000)
+        parti.EntityWorker(Bill, store=Path(sys.argv[2], "bills.db")).run_forever()
     elif sys.argv[1] == "entities":
         kinds = (Cart, Order) if is_on("orders") else (Cart,)
         parti.EntityWorker(*kinds, store=Path(sys.argv[2], "carts.db")).run_forever()

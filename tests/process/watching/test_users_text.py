@@ -198,7 +198,7 @@ async def test_entities_are_shown_as_text_and_a_click_acts_on_the_exact_key(
         await expect(answer).to_contain_text(IN_JSON)
         await expect(page.locator("#entity-key")).to_have_value(SHOWN)
         await expect(page.locator("#keys td.key")).to_contain_text([SHOWN])
-        await press("Reminders", f"ValueError: {IN_JSON}")
+        await press("Reminders", f"ValueError: {SHOWN}")
         await page.locator("#entity-method").select_option("fail")
         await press("Call", SHOWN)
         await page.screenshot(path=pictures / "users-text.png", full_page=True)

@@ -18,6 +18,7 @@ from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.gateway import gateway_flags
 from parti_cli.dev.launching import OWN_PROGRAM
 from tests.process.watching import switched_worker
+from tests.support.waiting import eventually
 
 PARTITIONS = 6
 # On a busy machine, the default times would end leases, which the page would show.
@@ -81,6 +82,20 @@ class Viewer:
         outputs = [each.decode() for each in await process.communicate()]
         assert process.returncode == 0, outputs
         return outputs
+
+    async def give_key(self, key: str, member: str) -> None:
+        """Move a key's partition to a member, and wait until it is there."""
+        partition = (await self.document("locate", "--key", key))["partition"]
+        await self.parti("move", str(partition), member)
+        owner = self.cluster.status(member).member_id
+        await eventually(
+            lambda: self.cluster.partitions("m1")[partition].owner == owner, "the move"
+        )
+
+    async def shown_after(self, seconds: float, *ids: str) -> list[str]:
+        """Return the texts of these elements at the first event after so many seconds."""
+        await asyncio.sleep(seconds)
+        return await self.next_event(*ids)
 
     async def client(self, member: str = "m1") -> Client:
         return await self.stack.enter_async_context(Client(self.cluster.addresses(member).app))

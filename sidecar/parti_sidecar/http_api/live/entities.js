@@ -1,6 +1,6 @@
-// The section on entities. Keys and states are the application's data, so they are only set as text.
+// The section on entities. Keys and states are the application's data, so this script sets them only as text.
 import { visible, visibleJson } from "./escapes.js";
-import { post, spanText } from "./shared.js";
+import { post, showHtml, spanText } from "./shared.js";
 
 const RETRY_S = 3; // the worker may attach after the page has loaded
 
@@ -14,14 +14,20 @@ let nextSetUpAt = 0;
 let clickedKey = null; // the exact key whose escapes the key field shows, until the field is edited
 
 function keyLink({ key }) {
-  const onclick = (event) => {
-    event.preventDefault();
-    clickedKey = key;
-    element("key").value = visible(key);
-    element("answer").focus({ preventScroll: true }); // the answer replaces this link
-    ask("state", { key });
-  };
-  return create("a", { href: "#entities", textContent: visible(key), onclick });
+  const link = create("a", { href: "#entities", textContent: visible(key) });
+  link.dataset.key = JSON.stringify(key);
+  return link;
+}
+
+function showClickedKey(event) {
+  if (!event.target.dataset.key) return;
+  event.preventDefault();
+  clickedKey = JSON.parse(event.target.dataset.key);
+  element("key").value = visible(clickedKey);
+  element("kind").value = latest.kind;
+  listMethods();
+  element("answer").focus({ preventScroll: true }); // the answer replaces the link
+  ask("state", { key: clickedKey });
 }
 
 // The button stays where it is, and keeps the focus, which the attribute `disabled` would take away.
@@ -43,7 +49,7 @@ async function ask(action, more = {}) {
   const question = { action, kind, key, method, arguments: element("arguments").value, ...more };
   latest = question;
   const subject = question.key ? `${question.kind} "${question.key}"` : question.kind;
-  const titles = { keys: `Keys of ${question.kind}`, state: `State of ${subject}`, reminders: `Reminders of ${subject}` };
+  const titles = { keys: `Keys of ${question.kind}`, state: `State of ${subject}`, reminders: `Reminders and tells of ${subject}` };
   element("title").textContent = visible(titles[action] ?? `Result of ${method} of ${subject}`);
   const show = (className, ...children) => {
     element("answer").className = className;
@@ -58,12 +64,15 @@ async function ask(action, more = {}) {
     if (question !== latest) return; // a slow reply must not appear under a later question
     const paged = ok && ["keys", "reminders"].includes(action);
     if (!ok) show("bad", value.executed === "UNKNOWN" ? "outcome unknown: " : "", value.message ? visible(value.message) : visibleJson(text));
-    else if (paged && !value.items.length) show("dim", `No ${action}.`);
+    else if (action === "reminders" && value.html) {
+      show("");
+      showHtml(element("answer"), value.html);
+    } else if (paged && !value.items?.length) show("dim", value.after ? "None so far. The next page continues the search." : `No ${action}.`);
     else if (action === "state" && value === null) show("dim", "No saved state.");
     else if (action === "keys") show("", ...value.items.flatMap((item) => [keyLink(item), "\n"]));
     else show("", visibleJson(text));
     element("answer").scrollTop = 0;
-    offerPage(paged && value.after ? () => ask(action, { kind: question.kind, key: question.key, after: value.after }) : null);
+    offerPage(paged && value.after ? () => ask(action, { kind: question.kind, key: question.key, after: value.after, group: value.group }) : null);
     answeredAt = Date.now();
     showAge();
   } catch {
@@ -114,6 +123,7 @@ function onEnter(field, action) {
 for (const button of section.querySelectorAll("button[value]")) button.onclick = () => ask(button.value);
 onEnter(element("key"), "state");
 onEnter(element("arguments"), "call");
+element("answer").onclick = showClickedKey;
 element("more").onclick = () => nextPage?.();
 setInterval(showAge, 1000);
 element("kind").onchange = listMethods;

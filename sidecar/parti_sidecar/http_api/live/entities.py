@@ -6,13 +6,16 @@ inspection for an ordinary message. Calls need the setting that enables the page
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from http import HTTPStatus
-from typing import Final, Literal
+from typing import Annotated, Final, Literal
 from urllib.parse import quote, urlencode
 
 import msgspec
+from msgspec.structs import replace
 
+from parti_common.clocks import wall_clock_unix_ms
+from parti_common.formats.entity_calls import status_in
 from parti_common.logs import event
 from parti_server.http.exchange import (
     Direct,
@@ -28,8 +31,12 @@ from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 from parti_sidecar.http_api.entities import outcomes
 from parti_sidecar.http_api.entities.requests import PATH
 from parti_sidecar.http_api.live.controls import CONTROLS_OFF, why_not_own_page
+from parti_sidecar.http_api.live.reminders import GROUPS, Row, reminder_table
 
 TIMEOUT_MS: Final = 10_000
+# A page of reminders asks for no further rows after either limit.
+PAGE_ROWS: Final = 100
+PAGE_S: Final = 5.0
 
 _log = logging.getLogger(__name__)
 
@@ -41,6 +48,7 @@ class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     kind: str = ""
     key: str = ""
     after: tuple[str, str] = ("", "")
+    group: Annotated[int, msgspec.Meta(ge=0, lt=len(GROUPS))] = 0  # in which `after` continues
     method: str = ""
     arguments: str = ""
 
@@ -69,15 +77,43 @@ class EntitiesSection:
             return json_response(HTTPStatus.OK, setup)
         if not self._served():
             return outcomes.not_found("the worker of this sidecar serves no entities")
+        if question.action == "reminders":
+            return await self._reminders(question)
         if question.action != "call":
-            return _indented(outcomes.response_for(outcomes.interpret(await self._ask(question))))
+            return _indented(await self._inspect(question))
         if not self._controls:
             return json_response(HTTPStatus.FORBIDDEN, {"message": CONTROLS_OFF})
         return _indented(await self._call(request, question))
 
-    async def _ask(self, question: Question) -> Outcome | Failure:
+    async def _reminders(self, question: Question) -> HttpResponse:
+        """Return the next rows as a table, and the `group` and `after` of the page after it."""
+        rows: list[Row] = []
+        now_s, group, after = asyncio.get_running_loop().time, question.group, question.after
+        until_s = now_s() + PAGE_S
+        while True:
+            response = await self._inspect(replace(question, after=after), GROUPS[group])
+            if response.status != HTTPStatus.OK:
+                return response
+            page = msgspec.json.decode(response.body)
+            rows += (row for row in page["items"] if status_in(row) in GROUPS[group])
+            group, after = (group, page["after"]) if page["after"] else (group + 1, ("", ""))
+            if group == len(GROUPS) or len(rows) >= PAGE_ROWS or now_s() >= until_s:
+                break
+        html = reminder_table(question.kind, rows, wall_clock_unix_ms()) if rows else ""
+        more = {"group": group, "after": after} if group < len(GROUPS) else {}
+        return json_response(HTTPStatus.OK, {"html": html, **more})
+
+    async def _inspect(self, question: Question, statuses: Sequence[str] = ()) -> HttpResponse:
+        return outcomes.response_for(outcomes.interpret(await self._ask(question, statuses)))
+
+    async def _ask(self, question: Question, statuses: Sequence[str]) -> Outcome | Failure:
         query = {"key": question.key or None, "after": question.after}
-        payload = {"call": question.kind, "inspect": question.action, "kwargs": query}
+        payload = {
+            "call": question.kind,
+            "inspect": question.action,
+            "args": statuses,
+            "kwargs": query,
+        }
         key = (question.key or question.kind or question.action).encode()
         try:
             return await self._sends.send(
@@ -100,4 +136,4 @@ class EntitiesSection:
 
 def _indented(response: HttpResponse) -> HttpResponse:
     """Indent the JSON here, because parsing it in the browser would round large integers."""
-    return msgspec.structs.replace(response, body=msgspec.json.format(response.body))
+    return replace(response, body=msgspec.json.format(response.body))

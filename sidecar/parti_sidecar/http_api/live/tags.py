@@ -38,3 +38,9 @@ def table(columns: dict[str, str], rows: Sequence[Sequence[object]], empty: str)
         return tag("p", empty, class_="dim")
     body = tag("tbody", *(line("td", row) for row in rows))
     return tag("table", tag("thead", line("th", columns)), body)
+
+
+def span_text(ms: int) -> str:
+    """Format a duration in its largest unit, such as `3 min`."""
+    seconds, units = ms // 1000, (("d", 86_400), ("h", 3_600), ("min", 60))
+    return next((f"{seconds // of} {unit}" for unit, of in units if seconds >= of), f"{seconds} s")
