@@ -157,6 +157,11 @@ class HealthFailover:
     def takes_partitions(self) -> bool:
         return self.given_up_for is None and not self._is_untried
 
+    @property
+    def fails_since_start(self) -> bool:
+        """Whether a check has failed, and none has passed since the member's start."""
+        return self._is_untried and self.failure not in (None, NOT_CHECKED)
+
     def should_ask(self, now_ms: int) -> bool:
         """Return whether the health of the other members could now change this member's state."""
         if now_ms < self._ask_at_ms:

@@ -141,6 +141,10 @@ class OwnProblems:
     def _problems_of_work(self, member: Member) -> Iterator[_Found]:
         if (health := worker_health(member, self._sidecar.now_ms())) and health.unhealthy:
             yield ProblemKind.UNHEALTHY, f"it {unhealthy_text(health)}"
+        elif health and member.router.health.fails_since_start:
+            reason = f"{health.check}: {health.problem}"
+            text = f"it is unhealthy since its start, and takes no partitions ({reason})"
+            yield ProblemKind.UNHEALTHY, text
         if problem := self._entities.database_problem:
             yield ProblemKind.DATABASE, f"the database of entities fails: {problem}"
         if text := failing_calls(member.router.recent_calls, self._sidecar.now_ms()):

@@ -81,7 +81,7 @@ async def failing_server(viewer: Viewer) -> Cause:
 
 
 async def unhealthy_pod(viewer: Viewer) -> Cause:
-    await viewer.start(2, viewer.worker("messages"), "--unhealthy-failover-ms", "3000")
+    await viewer.start(2, viewer.worker("messages"), "--unhealthy-failover-ms", "8000")
     return partial(asyncio.to_thread, viewer.switch_on, "unhealthy-m2")
 
 
@@ -165,6 +165,8 @@ async def restart(viewer: Viewer, fault) -> None:
     else:
         is_at_m1 = fault in (stalled_feed, failing_reminders, first_workers_exit)
         await asyncio.to_thread(viewer.cluster.restart, "m1" if is_at_m1 else "m2")
+    if fault in (failing_handler, failing_server):  # no call fails until m2 gets some again
+        await viewer.give_key("one", "m2")
 
 
 async def test_a_healthy_cluster_shows_no_problem_during_a_drain(viewer: Viewer) -> None:
