@@ -268,7 +268,7 @@ class _Run:
             for member, record in table.members.items()
             if record.intent in (Intent.CORDON, Intent.DRAIN)
         ]
-        commands += [Pin(partition, NO_MEMBER) for partition in table.pins]
+        commands += [Pin(partition, NO_MEMBER) for partition in table.pins | table.waiting_pins]
         usual = Policy(voters_max=table.policy.voters_max, partition_cooldown_ms=500)
         if table.policy != usual:
             commands.append(SetPolicy(usual))
