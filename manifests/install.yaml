@@ -1113,10 +1113,12 @@ spec:
                     - consistent-hash
                     - weighted-consistent-hash
                     - round-robin
+                    - ordinal
                     default: balanced
                     description: 'How owners are chosen. balanced: as even as weights allow, with the
                       fewest moves. consistent-hash, weighted-consistent-hash: by a ring. round-robin:
-                      in rotation.'
+                      in rotation. ordinal: pod N owns partition N while it can serve, and the rest is
+                      balanced.'
                   loadAware:
                     type: boolean
                     default: false

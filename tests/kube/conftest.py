@@ -42,6 +42,7 @@ _ORDER = (
     "test_manual.py",
     "test_to_production.py",
     "test_graceful.py",
+    "test_ordinal.py",
     "test_applications.py",
     "test_backup.py",
     "test_lost_namespace.py",

@@ -402,7 +402,8 @@ def _disruptions(rng: Random) -> tuple[str, ...]:
 
 
 def draw_policy(rng: Random) -> Policy:
-    strategy = rng.choice((Strategy.BALANCED, Strategy.BALANCED, *STRATEGIES))
+    at_any_level = (one for one in STRATEGIES if one is not Strategy.ORDINAL)
+    strategy = rng.choice((Strategy.BALANCED, Strategy.BALANCED, *at_any_level))
     return Policy(
         strategy=strategy,
         rebalance=rng.random() < 0.9,

@@ -1005,12 +1005,13 @@ spec:
                   properties:
                     strategy:
                       type: string
-                      enum: [balanced, consistent-hash, weighted-consistent-hash, round-robin]
+                      enum: [balanced, consistent-hash, weighted-consistent-hash, round-robin, ordinal]
                       default: balanced
                       description: >-
                         How owners are chosen. balanced: as even as weights allow, with the fewest
                         moves. consistent-hash, weighted-consistent-hash: by a ring. round-robin: in
-                        rotation.
+                        rotation. ordinal: pod N owns partition N while it can serve, and the rest is
+                        balanced.
                     loadAware:
                       type: boolean
                       default: false

@@ -32,6 +32,7 @@ class Strategy(StrEnum):
     CONSISTENT_HASH = "consistent-hash"
     WEIGHTED_CONSISTENT_HASH = "weighted-consistent-hash"
     ROUND_ROBIN = "round-robin"
+    ORDINAL = "ordinal"
 
 
 class LoadBy(StrEnum):

@@ -1,5 +1,6 @@
 """Compute the required moves from the table and the members' standings, also for dry runs."""
 
+import re
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 
@@ -13,6 +14,9 @@ from parti_shard.state_machine.commands import Cause
 from parti_shard.state_machine.policy import Strategy
 from parti_shard.state_machine.table import Phase, Table
 from parti_shard.state_machine.table_state import REVOKING
+
+_BALANCING = (Strategy.BALANCED, Strategy.ORDINAL)
+_NUMBER = re.compile(r"[0-9]+$")
 
 
 class PlannedMove(msgspec.Struct, frozen=True, gc=False):
@@ -94,7 +98,7 @@ def _problem(table: Table, given: PlanInputs) -> tuple[Problem, list[PartitionId
     standings = given.standings
     receives = receivers(standings)
     keep = {member for member, standing in standings.items() if standing.keeps}
-    pins = {p: member for p, member in table.pins.items() if member in receives}
+    pins = {p: member for p, member in _pins(table, receives | keep).items() if member in receives}
     former = _former_owners(table, given, receives | keep)
     partitions, current, last, reserved = [], [], [], []
     unborn, ended, released = table.splits.unborn, given.ended, given.released
@@ -130,11 +134,25 @@ def _problem(table: Table, given: PlanInputs) -> tuple[Problem, list[PartitionId
     return problem, reserved
 
 
+def _pins(table: Table, keeping: AbstractSet[MemberId]) -> Mapping[PartitionId, MemberId]:
+    """Return the manual pins, and under them those of the strategy `ordinal`.
+
+    That pins partition N, modulo their number, to the member whose name ends in N, and prefers the
+    lowest N. Members that only keep partitions count too, so that no other member takes theirs.
+    """
+    if table.policy.strategy is not Strategy.ORDINAL:
+        return table.pins
+    endings = ((_NUMBER.search(table.members[member].name), member) for member in keeping)
+    numbered = sorted(((int(found[0]), member) for found, member in endings if found), reverse=True)
+    derived = {PartitionId(number % table.partitions): member for number, member in numbered}
+    return derived | {p: member for p, member in table.pins.items() if member in keeping}
+
+
 def _former_owners(
     table: Table, given: PlanInputs, keeping: AbstractSet[MemberId]
 ) -> dict[PartitionId, MemberId]:
     """Return the former owners of the partitions that are displaced, or are about to be."""
-    if table.level < FORMER_OWNERS_LEVEL or table.policy.strategy is not Strategy.BALANCED:
+    if table.level < FORMER_OWNERS_LEVEL or table.policy.strategy not in _BALANCING:
         return {}
     former = dict(table.former)
     for partition in map(PartitionId, range(table.partitions)):

@@ -82,4 +82,5 @@ _STRATEGIES: dict[Strategy, Callable[[Problem, list[MemberId]], list[MemberId]]]
     Strategy.CONSISTENT_HASH: _consistent_hash,
     Strategy.WEIGHTED_CONSISTENT_HASH: _weighted_consistent_hash,
     Strategy.ROUND_ROBIN: _round_robin,
+    Strategy.ORDINAL: _balanced,  # around the pins that planning derives from the members' names
 }

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from parti_shard.errors import MalformedFrameError, refuse_above
 from parti_shard.ids import Epoch, LogIndex, MemberId, PartitionId, SessionId
-from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, FIRST_LEVEL, NODES_LEVEL
+from parti_shard.levels import ANNOUNCED_MOVES_LEVEL, FIRST_LEVEL, NODES_LEVEL, ORDINAL_LEVEL
 from parti_shard.limits import PARTITIONS_MAX, CoordinatorTimes
 from parti_shard.packing import Reader, known_at, pack_text, read_enum, read_flag
 from parti_shard.state_machine.commands import (
@@ -37,7 +37,7 @@ from parti_shard.state_machine.commands import (
     SetPolicy,
     Split,
 )
-from parti_shard.state_machine.policy import LOAD_MEASURES, STRATEGIES, Policy
+from parti_shard.state_machine.policy import LOAD_MEASURES, STRATEGIES, Policy, Strategy
 
 COMMANDS_MAX = CoordinatorTimes().commands_per_entry_max
 
@@ -164,6 +164,8 @@ def read_policy(reader: Reader) -> Policy:
 def _encode_set_policy(command: SetPolicy, level: int) -> bytes:
     if level < ANNOUNCED_MOVES_LEVEL and (newer := command.policy.newer_values()):
         refuse_above(level, ANNOUNCED_MOVES_LEVEL, f"setting {' and '.join(newer)}")
+    if level < ORDINAL_LEVEL and command.policy.strategy is Strategy.ORDINAL:
+        refuse_above(level, ORDINAL_LEVEL, "the strategy ordinal")
     return bytes((_POLICY,)) + encode_policy(command.policy, level)
 
 

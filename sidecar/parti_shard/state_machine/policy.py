@@ -22,6 +22,7 @@ class Strategy(StrEnum):
     CONSISTENT_HASH = "consistent-hash"
     WEIGHTED_CONSISTENT_HASH = "weighted-consistent-hash"
     ROUND_ROBIN = "round-robin"
+    ORDINAL = "ordinal"  # from level 7 on
 
 
 STRATEGIES = tuple(Strategy)

@@ -9,6 +9,7 @@ from parti_operator.actions import DescribeMember
 from parti_operator.observed import NodeSeen, NodeState
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.settings.member_facts import plan_descriptions, plan_policy
+from parti_operator.plan.status.spec_warnings import spec_warnings
 from tests.parti_operator.plan.observations import member, pod, state
 
 
@@ -25,6 +26,17 @@ def test_a_policy_that_differs_is_set() -> None:
     made = plan_policy(mixed)
     assert made is not None
     assert not made.policy.rebalance
+
+
+@pytest.mark.parametrize(("level", "strategy"), [(6, "balanced"), (7, "ordinal")])
+def test_the_strategy_ordinal_waits_for_its_level(level: int, strategy: str) -> None:
+    seen = state(spec={"placement": {"strategy": "ordinal"}, "rebalance": {"mode": "Manual"}})
+    view = replace(state().view, level=level)
+    mixed = ClusterState(replace(seen.observed, view=view), seen.now_ms)
+    made = plan_policy(mixed)
+    assert made is not None
+    assert (made.policy.strategy, made.policy.rebalance) == (strategy, False)
+    assert any("needs level 7" in text for text in spec_warnings(mixed)) == (level == 6)
 
 
 def test_votes_are_lowered_only_when_members_have_left() -> None:

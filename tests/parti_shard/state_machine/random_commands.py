@@ -60,17 +60,17 @@ def random_command(rng: Random, table: Table) -> Command:
         SetIntent(member, rng.choice((*Intent, Intent.NONE, Intent.NONE))),
         Pin(partition, member),
         DescribeMember(member, rng.choice(("", "z")), rng.choice((0, 7))),
-        SetPolicy(_policy(rng)),
+        SetPolicy(_policy(rng, table.level)),
     ]
     if table.level >= 3:
         choices.append(Announce(partition, epoch, target, rng.choice(causes)))
     return rng.choice(choices)
 
 
-def _policy(rng: Random) -> Policy:
+def _policy(rng: Random, level: int) -> Policy:
     """Return a random policy, often at or just beyond a limit."""
     return Policy(
-        strategy=rng.choice([*Strategy]),
+        strategy=rng.choice([s for s in Strategy if s is not Strategy.ORDINAL or level >= 7]),
         moves_in_flight_max=rng.choice((1, MOVES_IN_FLIGHT_LIMIT, MOVES_IN_FLIGHT_LIMIT + 1)),
         partition_cooldown_ms=rng.choice((0, _DAY_MS)),
         voters_max=rng.choice((1, 3, 7)),

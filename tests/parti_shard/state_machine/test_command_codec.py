@@ -174,6 +174,13 @@ def test_announcements_and_their_policy_need_level_3(command: Command, words: st
         encode_batch(5, [command], 2)
 
 
+def test_the_strategy_ordinal_needs_level_7() -> None:
+    command = SetPolicy(Policy(strategy=Strategy.ORDINAL))
+    with pytest.raises(PartiError, match=r"ordinal needs level 7.*parti level"):
+        encode_batch(5, [command], 6)
+    assert encode_batch(5, [command], 7)
+
+
 def test_grants_and_revokes_are_small() -> None:
     two = encode_batch(5, [Grant(3, 4, 5, 6, Cause.DRAIN)] * 2, 1)  # type: ignore[arg-type]
     assert len(two) - len(ONE_GRANT) == 30

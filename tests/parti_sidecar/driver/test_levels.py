@@ -13,6 +13,7 @@ from parti_shard.errors import PartiError, Reason
 from parti_shard.ids import MemberId
 from parti_shard.levels import LEVELS, NEWEST_LEVEL, OLDEST_LEVEL
 from parti_shard.limits import PROTOCOL_VERSION
+from parti_shard.state_machine.policy import Policy, Strategy
 from parti_sidecar.admin_api.levels import level_reply, raise_ordered
 from parti_sidecar.admin_api.splits import check_level
 from parti_sidecar.config.settings import SidecarConfig
@@ -64,6 +65,15 @@ async def test_a_new_cluster_starts_at_the_newest_level_by_default(harness: Driv
     assert (run.member.table.level, run.member.store.level) == (NEWEST_LEVEL, NEWEST_LEVEL)
     await harness.stop(1)
     assert MemoryStorage(harness.disks[ME], ME).load().identity.level == NEWEST_LEVEL
+
+
+async def test_no_cluster_is_founded_with_a_strategy_above_its_level(
+    harness: DriverHarness,
+) -> None:
+    run = await harness.start(1, initial_level=6)
+    with pytest.raises(PartiError, match="ordinal needs level 7: remove initial_level"):
+        await run.driver.membership.bootstrap("c", 4, Policy(strategy=Strategy.ORDINAL), 0)
+    assert not run.driver.membership.cluster_id
 
 
 async def test_every_member_stores_the_new_level_at_once(harness: DriverHarness) -> None:

@@ -6,6 +6,7 @@ from parti_operator.plan.membership.restoring import restore_warnings
 from parti_operator.plan.model.cluster_state import ClusterState
 from parti_operator.plan.model.other_policies import policy_warnings
 from parti_operator.plan.model.pod_problems import some_of
+from parti_operator.plan.settings.member_facts import strategy_warnings
 from parti_operator.plan.settings.voter_nodes import shared_node_warnings
 from parti_operator.plan.status.bypasses import bypass_warnings
 from parti_operator.plan.status.storage_classes import class_warnings
@@ -20,6 +21,7 @@ def spec_warnings(state: ClusterState) -> list[str]:
         *server_warnings(state.spec),
         *restore_warnings(state),
         *shared_node_warnings(state),
+        *strategy_warnings(state),
         *class_warnings(state),
         *_of_deleted_claims(state),
         *bypass_warnings(state),
