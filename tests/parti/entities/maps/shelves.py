@@ -1,9 +1,11 @@
 """An entity that runs the steps of `generator.py` on two maps, in three releases.
 
 The first release has a dict. The third saves every number plus `OFFSET`, and converts old entries.
+`python -m tests.parti.entities.maps.shelves URL [offset]` serves the second or the third.
 """
 
 import asyncio
+import sys
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -93,3 +95,8 @@ class OffsetShelf(Shelf, name="Shelf"):
     @classmethod
     def upgrade_entry(cls, _field: str, raw: Any, _version: int) -> list[int]:
         return [x + OFFSET for x in raw]
+
+
+if __name__ == "__main__":
+    kind = OffsetShelf if sys.argv[2:] == ["offset"] else Shelf
+    parti.EntityWorker(kind, store=sys.argv[1]).run_forever()

@@ -148,7 +148,7 @@ class Logs:
         self.saved = saved
 
     def close(self) -> None:
-        """Release what is kept for a shared method that has ended."""
+        """Release what is kept for a call that has ended. Copies of its context may outlive it."""
 
     def _span(self, name: str, start: int, limit: int | None) -> tuple[int, int]:
         first, end = self.bounds(name)

@@ -169,7 +169,7 @@ class OpenMap:
     def started(self, read: Coroutine[Any, Any, Any]) -> Coroutine[Any, Any, Any]:
         """Remember a read until it begins. Without `await`, it would be true like a found value."""
         while self._reads and not _is_unawaited(self._reads[-1]):
-            self._reads.pop()
+            del self._reads[-1]
         self._reads.append(read)
         return read
 

@@ -202,13 +202,14 @@ class LogsAndMaps(Logs):
         self.restart()
 
     def restart(self) -> None:
-        """Forget what a shared method has read, so that its next run has the whole limit."""
+        """Forget what the call has read, so that a shared method's next run has the whole limit."""
         self.found, self.opened, self._touched, self._loaded_bytes = {}, {}, set(), 0
 
     @override
     def close(self) -> None:
         self.source.close()
-        self.opened = {}
+        self.restart()
+        self.written = {}
 
 
 def checked_key(key: object) -> str:

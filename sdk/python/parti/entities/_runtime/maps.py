@@ -198,6 +198,7 @@ def _write(effect: Effect, old: Bounds, before: Rows, after: Rows) -> tuple[Boun
     kind, prefix = place_of(effect.loaded.id, old)
     for key, entry in after.items():
         effect.states[kind, prefix + key] = entry and Saved(*entry)
+        effect.size_bytes += len(prefix) + len(key)
     removed, added = (sum(x is not None for x in rows.values()) for rows in (before, after))
     new = old._replace(first=old.first + removed + 1, end=old.end + added + 1)
     return new, Change(old, new, before, after)

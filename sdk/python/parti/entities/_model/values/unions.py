@@ -29,6 +29,9 @@ Table = dict[str, list[Member]]
 
 _read_table: Final = msgspec.msgpack.Decoder(Table).decode
 _TABLES_CACHED_MAX: Final = 256
+_DICT: Final = ("dict", None)
+# In an entry of a map, the dict whose item it was. The values may have had dicts too, or not.
+_ENCLOSING: Final = ("enclosing dict", None)
 
 
 class UnknownMemberError(LookupError):
@@ -82,7 +85,11 @@ class Unions:
 
     def _with_own(self, changed: Table) -> Written:
         table = self._table | changed
-        return Written(table, {x: {name for name, _ in self._members[x]} for x in table})
+        own_names = {x: {name for name, _ in self._members[x]} for x in table}
+        if _ENCLOSING in table.get("", ()):
+            table[""] = [_DICT if x == _ENCLOSING else x for x in table[""]]
+            own_names[""].add(_DICT[0])
+        return Written(table, own_names)
 
 
 class Written:
@@ -128,6 +135,14 @@ class Written:
         raise UnknownMemberError(f"it has a `{name}`, which the annotation lacks")
 
 
+def for_items(table: bytes) -> bytes:
+    """Return the table of a dict as the table of each of its values."""
+    found = _read_table(table) if table else {}
+    if "" not in found:
+        return table
+    return pack(found | {"": [_ENCLOSING if x == _DICT else x for x in found[""]]})
+
+
 def names_in(table: bytes) -> set[str]:
     """Return the names of the members that an encoded table describes."""
     members = (x for found in (_read_table(table) if table else {}).values() for x in found)
@@ -155,7 +170,7 @@ def maps_among(choices: Iterable[Option]) -> list[Option]:
 def _member(option: Option) -> tuple[str, list[str] | None]:
     declared = records.fields(option.cls)
     if declared is None:
-        return "dict", None
+        return _DICT
     return option.cls.__name__, [field.key for field in declared.values()]
 
 

@@ -66,18 +66,21 @@ def check_use(title: str, logs: Logs | None, kind: Kind, entity: object) -> None
 
 
 def clean_up(logs: Logs | None, loaded: LoadedEntity, kind: Kind, entity: object) -> None:
-    """Discard the entity's object if a failed call has left a value in a private attribute."""
+    """Release a call's values, and discard the entity's object if it has kept one."""
     for opened in _opened(logs):
         opened.forget_reads()  # they would form a cycle
     if _keeps_value(logs, kind, entity):
         instances.discard(loaded)
+    if isinstance(logs, LogsAndMaps):
+        logs.restart()
 
 
 def _keeps_value(logs: Logs | None, kind: Kind, entity: object) -> bool:
     values = [value for opened in _opened(logs) for value in opened.values.values()]
     if not (values and instances.private_attributes(entity)):
         return False
-    return instances.refers_to_removed(kind, entity, values)
+    holders = [one for opened in _opened(logs) for one in (opened.values, opened.fetched)]
+    return instances.refers_to_removed(kind, entity, values, holders)
 
 
 def _opened(logs: Logs | None) -> list[OpenMap]:
