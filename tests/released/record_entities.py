@@ -91,6 +91,7 @@ WRITERS: Final[dict[str, Writer]] = {
     "entities": module("shop"),
     "journal": write_journal,
     "logs": module("chat"),
+    "maps": module("meters"),
     "unions": module("unions", "old", "book"),
     "receipts": module("receipts"),
     "tells": module("tells"),

@@ -14,6 +14,7 @@ from tests.released.archives import each_archive, unpack
 from tests.released.chat import ENTRIES, Chat
 from tests.released.journal import EXACT, Journal
 from tests.released.library import OPEN_PAGE, TYPED, UNTYPED, Shelf
+from tests.released.meters import ASSIGNED, MOVED, Meter
 from tests.released.shop import KEYS, LINE, NOW, Ledger, Order
 from tests.released.tells import LETTERS, SENDERS, Box
 
@@ -86,6 +87,17 @@ async def test_logs_of_a_release_are_kept_and_can_grow(url):
         await box.restart()
         for key in KEYS:
             assert await box.entity(Chat, key).read() == (1, [*ENTRIES[1:], LINE])
+
+
+@pytest.mark.slow_cases
+@each_archive("maps")
+async def test_maps_of_a_release_are_kept_and_its_cleared_ones_are_deleted(url):
+    entries = MOVED | ASSIGNED
+    async with Sandbox(Meter, store=url, now=NOW) as box:
+        await box.run_for(60)
+        for key in KEYS:
+            assert await box.entity(Meter, key).read() == (entries, len(entries), {"new": 2})
+        assert len(await box.worker._common.database.keys("~Meter.cleared")) == len(KEYS)
 
 
 @pytest.mark.slow_cases
