@@ -7,7 +7,7 @@ from parti.entities import _limits as limits
 from tests.parti.entities.maps.generator import ENTITIES, MAPS
 from tests.support.waiting import until
 
-ROUNDS = 6
+ROUNDS = 3
 
 
 class Delayed:
@@ -22,17 +22,17 @@ class Delayed:
             return method
 
         async def delayed(*arguments):
-            await asyncio.sleep(self._chance.choice((0, 0, 0.006 if name == "commit" else 0.002)))
-            self._maybe_lose()
+            await self._disturb(0.006 if name == "commit" else 0.002)
             result = await method(*arguments)
-            await asyncio.sleep(self._chance.choice((0, 0, 0.003)))
-            self._maybe_lose()
+            await self._disturb(0.003)
             return result
 
         return delayed
 
-    def _maybe_lose(self):
-        if self._chance.random() < 0.005:
+    async def _disturb(self, delay_s):
+        if self._chance.random() < 0.25:
+            await asyncio.sleep(delay_s)
+        if self._chance.random() < 0.008:
             raise ConnectionError("the request or its reply was lost")
 
 
@@ -44,7 +44,7 @@ class Disturbances:
 
     async def any(self):
         await asyncio.sleep(self._chance.choice([0, 0.004, 0.01]))
-        usual = [self.nothing] * 4 + [self.move, self.clock] * 2
+        usual = [self.nothing, self.move, self.clock] * 2
         await self._chance.choice([*usual, self.kill, self.split])()
 
     async def nothing(self):
@@ -74,7 +74,7 @@ async def run_disturbed(box, store, traffic, seed, upgrade):
     disturbances = Disturbances(box, traffic, seed)
     async with traffic.watching(box.client):
         for number in range(ROUNDS):
-            other = upgrade() if number == seed % (2 * ROUNDS) else disturbances.any()
+            other = upgrade() if number == seed % (3 * ROUNDS) else disturbances.any()
             await asyncio.gather(traffic.send(box.client), other)
     await disturbances.clock()
     entries = await traffic.check(box.client)

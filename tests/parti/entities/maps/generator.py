@@ -19,11 +19,11 @@ from tests.parti.entities.maps.shelves import Shelf
 ENTITIES = ["s", "s1"]  # one key is a prefix of the other
 MAPS = ["left", "right"]
 # The last two of these have another order in UTF-16.
-PREFIXES = ["\x01", "a", "b", "é", "\ue000", "\U0010ffff"]
-KEYS = [prefix + rest for prefix in PREFIXES for rest in ("", "1", "\U0010ffff")]
+PREFIXES = ["\x01", "a", "b", "\ue000", "\U0010ffff"]
+KEYS = [prefix + rest for prefix in PREFIXES for rest in ("", "\U0010ffff")]
 CALL_S = 60.0
 _READS = {"get": 2, "many": 2, "page": 4, "count": 2, "wait": 1}
-_CHANGES = {"set": 10, "edit": 4, "delete": 4, "clear": 0.3, "reset": 0.1, "erase": 0.1, "fail": 1}
+_CHANGES = {"set": 10, "edit": 4, "delete": 4, "clear": 0.5, "reset": 0.2, "erase": 0.2, "fail": 1}
 
 
 class Reply(NamedTuple):
@@ -45,7 +45,7 @@ class Traffic:
         self._answered = dict.fromkeys(ENTITIES, 0)
         self._numbers = itertools.count()
 
-    async def send(self, client, turns=6, reads=3):
+    async def send(self, client, turns=5, reads=2):
         """Send overlapping calls, most of them to one entity."""
         calls = [self._turn] * turns + [self._read] * reads
         self.random.shuffle(calls)
@@ -63,7 +63,8 @@ class Traffic:
 
         async def watch(key, steps):
             while True:
-                with self._repeated():
+                # A client gives a subscription up after two workers have died with it.
+                with self._repeated(), contextlib.suppress(parti.UnknownOutcome):
                     async for reply in client.entity(Shelf, key).watch(steps):
                         self._replies[key].append(
                             Reply(steps, **reply, is_turn=False, began_after=0)

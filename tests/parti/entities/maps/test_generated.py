@@ -20,7 +20,7 @@ from tests.support.seeds import chosen_seeds
     [pytest.param("", id="memory"), pytest.param("postgres", marks=pytest.mark.process)],
     indirect=True,
 )
-@pytest.mark.parametrize("seed", chosen_seeds(6, new=100))
+@pytest.mark.parametrize("seed", chosen_seeds(10, new=100))
 async def test_a_map_equals_a_dict(seed, store, monkeypatch, caplog):
     caplog.set_level(logging.CRITICAL, "parti.entities")
     monkeypatch.setattr(limits, "DATABASE_RETRIES", Schedule(1, 4))
