@@ -10,6 +10,7 @@ from tests.mutants.handlers import HANDLERS
 from tests.mutants.health import HEALTH
 from tests.mutants.leases import LEASES
 from tests.mutants.levels import LEVELS
+from tests.mutants.maps import MAPS
 from tests.mutants.memory import MEMORY
 from tests.mutants.messages import MESSAGES
 from tests.mutants.moves import MOVES
@@ -49,6 +50,7 @@ MUTANTS: Final = (
     *STORES,
     *ENTITIES,
     *RECEIPTS,
+    *MAPS,
     *FEEDS,
     *OPERATING,
     *SLOW_WRITES,
