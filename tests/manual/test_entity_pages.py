@@ -72,6 +72,16 @@ async def test_the_room_returns_its_latest_posts_and_pages(monkeypatch) -> None:
         assert await room.page(20) == [chat.Post("ann", "20")]
 
 
+@pytest.mark.slow
+async def test_the_wallet_counts_each_payment_and_refund_once(monkeypatch) -> None:
+    payments = from_guide(monkeypatch, "payments")
+    async with Sandbox(payments.Wallet) as sandbox:
+        wallet = sandbox.entity(payments.Wallet, "ann")
+        assert [await wallet.pay(name, 5) for name in "aab"] == [5, 5, 10]
+        assert [await wallet.refund(name) for name in "bbc"] == [5, 5, 5]
+        assert await wallet.history("a") == {"b": payments.Payment(5, is_refunded=True)}
+
+
 @pytest.mark.process
 def test_an_attribute_is_renamed_as_shown(tmp_path: Path) -> None:
     follow(DOCS / "build/entities/versions.md", tmp_path)

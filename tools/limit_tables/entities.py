@@ -8,6 +8,7 @@ from parti.entities.stores._scan import PAGE_ROWS
 from parti_common.formats.nesting import NESTING_LEVELS_MAX
 from parti_host import limits as host
 from tools.limit_tables.rows import (
+    BOUNDARY_TEST,
     ENTITY_TEST,
     row,
     size,
@@ -16,6 +17,7 @@ from tools.limit_tables.rows import (
 
 _TURN_FAILS = "The turn fails."
 _FAILURE_LOGS = "parti/entities/test_failure_logs.py"
+_MAPS = "parti/entities/maps/test_limits.py"
 _NESTING = "parti/entities/test_nesting.py::test_"
 _RETRIED = "The SDK waits and tries again."
 
@@ -47,7 +49,7 @@ ENTITIES = (
         "parti/entities/test_boundaries.py::test_a_state_with_its_exact_forms_has_a_limit",
     ),
     row(
-        "Nesting in a state, an argument, a result or an entry of a log",
+        "Nesting in a state, an argument, a result or an entry",
         f"{NESTING_LEVELS_MAX} levels",
         "It is refused, like a circular value. Python refuses it only once it reaches the "
         "interpreter's recursion limit.",
@@ -55,7 +57,7 @@ ENTITIES = (
         f"{_NESTING}a_deeper_value_is_refused_only_by_the_name_of_the_limit",
     ),
     row(
-        "The `version` of a class; one less if it has logs",
+        "The `version` of a class; one less if it has logs or maps",
         entities.VERSION_MAX,
         "The class is refused.",
         f"{ENTITY_TEST}[version]",
@@ -89,12 +91,46 @@ ENTITIES = (
         size(entities.TURN_BYTES_MAX),
         _TURN_FAILS,
         f"{ENTITY_TEST}[turn]",
+        f"{_MAPS}{BOUNDARY_TEST}[write]",
     ),
     row(
         "One read of a log",
         size(entities.LOG_READ_BYTES_MAX),
         "The read raises an error.",
         f"{ENTITY_TEST}[read]",
+    ),
+    row(
+        "A key of a map, which must not be empty or contain NUL",
+        size(entities.MAP_KEY_BYTES_MAX),
+        "The read or the assignment raises an error.",
+        f"{_MAPS}{BOUNDARY_TEST}[key]",
+    ),
+    row(
+        "A value of a map, as it is encoded with the map's name",
+        size(entities.MAP_ENTRY_BYTES_MAX),
+        _TURN_FAILS,
+        f"{_MAPS}{BOUNDARY_TEST}[value]",
+    ),
+    row(
+        "A page of a map",
+        f"{entities.MAP_PAGE_MAX:,} entries",
+        "The read raises an error.",
+        f"{_MAPS}{BOUNDARY_TEST}[page]",
+    ),
+    row(
+        "The saved entries of maps that one call reads, replaces or deletes, with "
+        f"{size(entities.ROW_BYTES)} for each key; in a subscription, per state",
+        f"{size(entities.MAP_CALL_BYTES_MAX)}, so "
+        f"{entities.MAP_CALL_BYTES_MAX // entities.ROW_BYTES:,} keys at most",
+        "The read or the assignment raises an error, or the turn fails.",
+        *(f"{_MAPS}{BOUNDARY_TEST}[{case}]" for case in ("keys", "read")),
+    ),
+    row(
+        "The old entries of maps that are kept for running shared methods",
+        f"{size(entities.MAP_ENTITY_CHANGES_BYTES_MAX)} for an entity and "
+        f"{size(entities.MAP_CHANGES_BYTES_MAX)} for a worker",
+        'The oldest are dropped, and a read that needs them fails with "repeat the call".',
+        f"{_MAPS}::test_a_shared_method_fails_once_too_many_old_entries_are_kept_for_it",
     ),
     row(
         "Shared methods that call each other",
