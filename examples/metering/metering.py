@@ -51,7 +51,8 @@ class Tenant(parti.Entity):
         self.first_month = max(self.first_month, f"{self.now - KEPT:%Y-%m}")
         page = await self.by_month.page(before=self.first_month, limit=PAGE)
         for key in page:
-            del self.by_month[key], self.charges[key.partition("/")[2]]
+            del self.by_month[key]
+            del self.charges[key.partition("/")[2]]
         if len(page) == PAGE:
             self.tell(Tenant.expire, self.key)
 

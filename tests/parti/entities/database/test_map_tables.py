@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
+import asyncpg
 import pytest
 
 import parti
@@ -25,6 +26,7 @@ from tests.parti.entities.databases import on_both, on_postgres
 from tests.parti.entities.table_helpers import command, save
 from tests.parti.entities.tapped import execute, select
 from tests.support.seeds import chosen_seeds
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 LINES = "SELECT key, entry, amount FROM lines ORDER BY key, entry"
@@ -118,6 +120,43 @@ async def test_the_late_deletion_of_a_cleared_map_spares_new_entries(box, url, c
     assert await select(url, "SELECT amount FROM lines WHERE entry = 'x'") == [(2,)] * 12
     await box.run_for(60)
     assert await select(url, LINES) == [(key, "x", 2) for key in "abcdefghijkl"]
+
+
+@on_both
+async def test_the_current_generation_wins_in_any_order_of_a_commit(url, store):
+    await save(store, {"other": {}})
+    await command("table", url, "K.m", "entries", "value:number")
+    old, new = (new_header("m", 1)._replace(id=f"{x * 16}.m") for x in "ba")
+    rows = {("K", "k"): Row(None, {"m": new}).encoded()}
+    for header, value in ((new, 2), (old, 1)):
+        kind, prefix = place_of(("K", "k"), header)
+        rows[kind, f"{prefix}x"] = Saved(1, pack({"m": value}))
+    await store.take("c", [fence := Fence(1, 0, 2, 10)])
+    assert await store.commit([Write(fence, rows)])
+    assert await select(url, "SELECT value FROM entries") == [(2,)]
+
+
+@on_postgres
+async def test_a_refresh_keeps_a_generation_that_is_newer_than_its_snapshot(
+    box, url, postgres, monkeypatch
+):
+    monkeypatch.setattr(postgres_tables, "LOCK_WAITS_MS", (60_000,))
+    await box.entity(Journal, "a").put({"x": Line(1)})
+    await lines(url)
+    database, table = (
+        await manage._open(url, print),
+        define("~Journal.lines", "lines", ["amount:number"]),
+    )
+    link = await asyncpg.connect(url)
+    await link.execute(
+        "BEGIN; UPDATE lines SET (generation, amount) = ('newer', 2)"
+    )  # as a turn would
+    filling = asyncio.create_task(database.fill(table._replace(in_place=True), ""))
+    await until(lambda: postgres.sql("SELECT 1 FROM pg_locks WHERE NOT granted"))
+    await link.execute("COMMIT")
+    await asyncio.gather(filling, link.close())
+    await database.aclose()
+    assert await select(url, LINES) == [("a", "x", 2)]
 
 
 @on_both
