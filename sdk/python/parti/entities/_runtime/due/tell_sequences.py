@@ -57,16 +57,18 @@ def rewrite(effect: Effect, tells: list[Due]) -> None:
 
 @dataclass(slots=True)
 class ReadAhead:
-    """The memory of the tells that a worker's entities have read before their turn."""
+    """The memory of the tells that a worker's entities have read before their turn.
+
+    They count until their message ends, because it keeps each one that it has run.
+    """
 
     size_bytes: int = 0  # including what running queries may return
     readers: int = 0
 
-    def share(self) -> int:
-        """Return how many more bytes an entity may read."""
-        free_bytes = limits.READ_AHEAD_BYTES_MAX - self.size_bytes
-        equal_bytes = limits.READ_AHEAD_BYTES_MAX // self.readers
-        return max(0, min(free_bytes, equal_bytes, limits.COMMIT_BYTES_TARGET))
+    def room(self, own_bytes: int) -> int:
+        """Return how many more bytes an entity may read that has read this many."""
+        share_bytes = min(limits.READ_AHEAD_BYTES_MAX // self.readers, limits.COMMIT_BYTES_TARGET)
+        return max(0, min(limits.READ_AHEAD_BYTES_MAX - self.size_bytes, share_bytes - own_bytes))
 
 
 class _Ahead(NamedTuple):
@@ -77,12 +79,6 @@ class _Ahead(NamedTuple):
     has_calls: bool  # at least the first one fitted
     is_all: bool  # the sequence had no further tell
     edits: int  # `LoadedEntity.edits` at the query
-
-    def knows_next(self, row: Due) -> bool:
-        """Return whether another query would add nothing about the tell that follows this one."""
-        if row.name < self.after:
-            return False
-        return bool(self.rows[0].call or not self.has_calls) if self.rows else self.is_all
 
 
 class TellSequences:
@@ -103,7 +99,8 @@ class TellSequences:
         memory.readers += 1
 
     def close(self) -> None:
-        self._forget_all()
+        self._ahead.clear()
+        self._count(-self._size_bytes)
         self._memory.readers -= 1
 
     async def hold_back(self, queue: Queue, row: Due) -> Effect | None:
@@ -130,8 +127,7 @@ class TellSequences:
     def park(self, effect: Effect, queue: Queue, first: Due) -> None:
         """Let an effect park the queued tells behind their sequence's first."""
         sequence = sequence_of(first.name)
-        if ahead := self._ahead.pop(sequence, None):
-            self._count(-sum(len(row.call) for row in ahead.rows))
+        self._ahead.pop(sequence, None)
         later = (
             x for x in queue.rows.values() if x.name > first.name and x.name.startswith(sequence)
         )
@@ -139,37 +135,49 @@ class TellSequences:
 
     async def following(self, queue: Queue, row: Due) -> Due | None:
         """Return the next tell as its sequence's first, or None if polls find all that follow."""
-        ahead = self._ahead.get(sequence_of(row.name))
-        while ahead and ahead.rows and ahead.rows[0].name <= row.name:
-            self._count(-len(ahead.rows.popleft().call))
-        if not (ahead and ahead.knows_next(row) and ahead.edits == self._loaded.edits):
-            ahead = await self._read_ahead(queue, row)
+        if not self._knows_next(row):
+            await self._read_ahead(queue, row)
+        ahead = self._ahead[sequence_of(row.name)]
+        while ahead.rows and ahead.rows[0].name <= row.name:
+            ahead.rows.popleft()
         now_ms = self._common.now_ms()
         if ahead.is_all and all(PARKED_MS < one.at_ms <= now_ms for one in ahead.rows):
             return None
         return woken(await self._whole(ahead.rows[0]), now_ms)
 
-    async def _read_ahead(self, queue: Queue, row: Due) -> _Ahead:
+    def is_counted(self, tell: Due) -> bool:
+        """Return whether the memory of a tell from `following` counts, so that it may be queued."""
+        ahead = self._ahead.get(sequence_of(tell.name))
+        return bool(ahead and ahead.rows[0].call)
+
+    def _knows_next(self, row: Due) -> bool:
+        """Return whether another query would add nothing about the tell that follows this one."""
+        ahead = self._ahead.get(sequence_of(row.name))
+        if ahead is None or row.name < ahead.after or ahead.edits != self._loaded.edits:
+            return False
+        following = next((x for x in ahead.rows if x.name > row.name), None)
+        return bool(following.call or not ahead.has_calls) if following else ahead.is_all
+
+    async def _read_ahead(self, queue: Queue, row: Due) -> None:
         """Read behind this tell, and behind the marked ones of other sequences, in one query."""
-        self._forget_all()
         await until_saved(self._loaded)
         tells = {sequence_of(row.name): row}
         for other in queue.rows.values():
-            if (plan := readable_plan(other)) and is_marked(other, plan):
-                tells.setdefault(sequence_of(other.name), other)
-        tells.pop("", None)
+            sequence = sequence_of(other.name)
+            is_new = sequence and sequence not in tells and not self._knows_next(other)
+            if is_new and (plan := readable_plan(other)) and is_marked(other, plan):
+                tells[sequence] = other
         rows_max = min(self._rows_max, max(_FIRST_READ_ROWS, limits.NAMES_PAGE_ROWS // len(tells)))
         self._rows_max = min(2 * self._rows_max, limits.SEQUENCE_ROWS_MAX)
-        self._count(self._memory.share())
-        spans = [behind(x, rows_max, self._size_bytes // len(tells)) for x in tells.values()]
+        self._count(room_bytes := self._memory.room(self._size_bytes))
+        spans = [behind(x, rows_max, room_bytes // len(tells)) for x in tells.values()]
         with giving_back():
             found = await read_spans(self._common, spans)
-        self._count(sum(len(one.call) for rows in found for one in rows) - self._size_bytes)
+        self._count(sum(len(one.call) for rows in found for one in rows) - room_bytes)
         for (sequence, tell), rows in zip(tells.items(), found, strict=True):
             has_calls, is_all = bool(rows and rows[0].call), len(rows) < rows_max
             ahead = _Ahead(tell.name, deque(rows), has_calls, is_all, self._loaded.edits)
             self._ahead[sequence] = ahead
-        return self._ahead[sequence_of(row.name)]
 
     async def _whole(self, row: Due) -> Due:
         """Return a row with its call."""
@@ -177,10 +185,6 @@ class TellSequences:
         if whole is None:
             raise GiveBack("a tell was deleted outside of parti")
         return whole
-
-    def _forget_all(self) -> None:
-        self._ahead.clear()
-        self._count(-self._size_bytes)
 
     def _count(self, size_bytes: int) -> None:
         self._size_bytes += size_bytes
