@@ -1,4 +1,4 @@
-"""A state of any size above the limit is refused with little work, and no smaller one is."""
+"""A value of any size above the limit is refused with little work, and no smaller one is."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ import pytest
 
 import parti
 from parti.entities import _limits as limits
-from parti.entities._model.values import conform, sizes
+from parti.entities._model.kinds import kind_for
+from parti.entities._model.values import conform, sent_sizes, sizes
+from parti.entities._model.values.codec import Codec
 from parti.entities._model.values.plain import pack
 from parti.entities.testing import Sandbox
 from tests.parti.entities.generated import ZONES
@@ -207,3 +209,63 @@ async def test_a_refused_turn_changes_nothing_and_other_calls_continue():
         assert isinstance(refused, parti.HandlerFailed)
         assert "'lines'" in str(refused)
         assert counts == [1, 1]
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("name", HUGE)
+def test_the_work_of_a_refusal_does_not_grow_with_an_argument_or_a_result(name):
+    hint, value = HUGE[name]
+    codec, huge = Codec(hint, "the result"), value()
+    tracemalloc.start()
+    try:
+        with pytest.raises(sent_sizes.TooLargeError, match="the result"):
+            codec.send(huge, checked=True)
+        assert tracemalloc.get_traced_memory()[1] < 48 * LIMIT
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("hint", [Page, Any])
+def test_a_model_that_only_looks_too_large_is_sent(hint):
+    page = Page(texts=[""] * 99 + ["x" * 10**5])
+    assert sizes.estimated_bytes(page) > 2 * sent_sizes.BYTES_MAX
+    assert Codec(hint, "the result").send(page, checked=True)[0] == pack(page)
+
+
+class Courier(parti.Entity):
+    async def take(self, lines: list[str] | str) -> None: ...
+
+    async def tell_list(self) -> None:
+        self.tell(Courier.take, "b", [TEXT] * MANY)
+
+    async def tell_text(self) -> None:
+        self.tell(Courier.take, "b", TEXT * 3_000)
+
+    async def remind_list(self) -> None:
+        self.remind(Courier.take, [TEXT] * MANY, after=1)
+
+    async def answer_list(self) -> list[str]:
+        return [TEXT] * MANY
+
+    async def answer_text(self) -> str:
+        return TEXT * 3_000
+
+
+@pytest.mark.slow
+async def test_a_huge_tell_reminder_result_or_argument_is_refused_early():
+    async with Sandbox(Courier) as box:
+        courier = box.entity(Courier, "a")
+        for name in ("tell_list", "tell_text", "remind_list", "answer_list", "answer_text"):
+            with pytest.raises(parti.HandlerFailed, match="has more than"):
+                await getattr(courier, name)()
+        with pytest.raises(parti.NotExecuted, match="lines of Courier") as refused:
+            await courier.take([TEXT] * MANY)
+        assert refused.value.reason is parti.Reason.PAYLOAD_TOO_LARGE
+
+
+def test_a_result_that_fits_only_as_json_is_answered():
+    class Series(parti.Entity):
+        async def read(self) -> list[float]: ...
+
+    assert len(kind_for(Series).methods["read"].answer([1.0] * 260_000, msgpack=False)) <= LIMIT
