@@ -17,6 +17,7 @@ from parti_http1_client.dialling import Endpoint
 from tests.parti.entities.kinds import GATES, Log, lines_of
 from tests.parti_host.application import call, plain
 from tests.parti_host.hosted import Hosted
+from tests.parti_host.inspection_helpers import rows
 from tests.parti_host.restarts import restart_slowly
 from tests.support.waiting import until
 
@@ -147,6 +148,18 @@ async def test_a_tell_that_is_not_ok_is_retried_with_its_attempt(
     assert seen == [(seen[0][0] + 1000 * x, y) for x, y in zip(times_s, (None, 2, 3), strict=True)]
     assert box.worker.entity_counts.due_failures == 3 * bool(logged)
     assert (logged in caplog.text, "runs again" in caplog.text) == (True, bool(logged))
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("text", ["expired", "RetryAfter", "RetryAfter: 5000 ms"])
+async def test_the_text_of_a_chosen_pause_is_listed_as_its_cause(box, app, text):
+    tell = {"kind": "Log", "method": "answer", "key": "b"}
+    tell["args"] = [{"failed": text, "retry_after_ms": 5_000}]
+    await call(app.url, "Log.answer", "a", {"ok": 0, "tells": [tell]})
+    await box.advance()
+    (row,) = await rows(box, "reminders", "Log")
+    assert (row["status"], row["sender"]) == ("paused", ["Log", "a"])
+    assert row["error"].endswith(": expired" if text == "expired" else ": 5 s")
 
 
 async def test_a_call_ignores_a_chosen_pause(box, app):

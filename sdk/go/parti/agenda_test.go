@@ -60,3 +60,14 @@ func TestAnAgendaFindsTheRowsThatASearchFinds(t *testing.T) {
 		}
 	}
 }
+
+func TestAPauseNamesTheErrorThatWrapsIt(t *testing.T) {
+	for want, err := range map[string]error{
+		"RetryAfter":              RetryAfter(time.Second),
+		"expired: retry after 1s": fmt.Errorf("expired: %w", RetryAfter(time.Second)),
+	} {
+		if got := pauseText(err); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -118,11 +118,21 @@ func (e *EntityError) Is(target error) bool {
 // return parti.RetryAfter(time.Minute). It is neither logged nor counted as a failure, but the turn's
 // Attempt grows, and the sender's later tells to this entity wait. The pause is at least a
 // millisecond and at most a year. In a call, it is an error like any other.
+//
+// To show the cause in `parti entities reminders`, wrap it: errors.Join(err, parti.RetryAfter(pause)).
 type RetryAfter time.Duration
 
 const retryAfterMax = 365 * 24 * time.Hour
 
 func (r RetryAfter) Error() string { return "retry after " + time.Duration(r).String() }
+
+// pauseText returns what the host shows as the cause of a pause. The bare name stands for none.
+func pauseText(err error) string {
+	if _, isBare := err.(RetryAfter); isBare { // a wrapped one has a cause
+		return "RetryAfter"
+	}
+	return fmt.Sprintf("%.1000s", err.Error())
+}
 
 // pauseMs returns the pause that a reminder or tell has chosen with its error, or 0.
 func (l *line) pauseMs(err error) int64 {

@@ -48,12 +48,13 @@ export class RetryAfter extends Error {
   override name = "RetryAfter";
   readonly delayMs: number;
 
-  constructor(delay: Span) {
+  /** `parti entities reminders` shows the `cause` of the options. */
+  constructor(delay: Span, options?: ErrorOptions) {
     const delayMs = spanMs(delay, "the delay of RetryAfter");
     if (delayMs === undefined || Number.isNaN(delayMs)) {
       throw new TypeError(`RetryAfter needs a number of milliseconds, not ${String(delayMs)}`);
     }
-    super(`${delayMs} ms`);
+    super(`${delayMs} ms`, options);
     this.delayMs = Math.ceil(Math.max(1, Math.min(delayMs, RETRY_AFTER_MS_MAX)));
   }
 }

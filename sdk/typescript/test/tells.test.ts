@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Dispatcher, parseLine } from "../src/dispatcher.js";
 import { entity, EntityError, intercepted, type PartiError, RetryAfter } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 import { Probe } from "./kinds.js";
@@ -90,4 +91,24 @@ test("a chosen id holds for a day, or for minutes once its entity is erased", as
 test("a generated id says that it is random", async () => {
   const failing = new Sandbox(Probe).entity(Probe, "a").fail(false);
   await assert.rejects(failing, (error: PartiError) => error.callId?.startsWith("~random-"));
+});
+
+test("the answer for a pause names its cause", async () => {
+  const Payer = entity("Payer", {
+    state: {},
+    turns: {
+      pay(_, cause: boolean) {
+        throw new RetryAfter(5000, cause ? { cause: new TypeError("expired") } : {});
+      },
+    },
+  });
+  const unused = () => assert.fail();
+  const dispatcher = new Dispatcher([Payer], unused, unused, String);
+  const job = { n: 1, kind: "Payer", method: "pay", key: "a", state: null, version: 1, due: true };
+  const failed = async (cause: boolean) => {
+    const line = JSON.stringify({ ...job, args: [cause], now_ms: 0, timeout_ms: 60_000 });
+    return await dispatcher.start(parseLine(line), unused).answer;
+  };
+  assert.match(await failed(true), /"failed":"TypeError: expired","retry_after_ms":5000/);
+  assert.match(await failed(false), /"failed":"RetryAfter: 5000 ms"/);
 });
