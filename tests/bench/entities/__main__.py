@@ -7,6 +7,8 @@ import uvloop
 
 from tests.bench.entities import (
     backlog,
+    bulk_repair,
+    clean_up,
     cpu,
     faults,
     hosted,
@@ -26,7 +28,7 @@ from tests.support.postgres import running_postgres, running_replicated
 
 PARTS = ("speed", "memory", "reminders", "logs", "primary", "faults", "host-cost", "host-faults")
 PARTS += ("tables", "table-cost", "viewers", "steady", "backlog", "takeover", "cpu")
-PARTS += ("tells", "host-ids", "tell-scaling")
+PARTS += ("tells", "host-ids", "tell-scaling", "bulk-repair", "clean-up")
 
 
 @click.command()
@@ -45,6 +47,8 @@ PARTS += ("tells", "host-ids", "tell-scaling")
 @click.option("--tells", default=250_000, help="backlog: the size of the larger backlog.")
 @click.option("--per-entity", default=10, help="backlog: the number of tells for each entity.")
 @click.option("--ids", default=8_000, help="cpu: the number of ids that are replayed.")
+@click.option("--call-ids", default=10_000_000, help="clean-up: the number of stored call ids.")
+@click.option("--failing", default=5_000, help="bulk-repair: the entities with failing tells.")
 @click.option("--rounds", default=6, help="tells, host-ids, tell-scaling: the number of rounds.")
 @click.option("--count", default=4_000, help="tells, host-ids: the tells or calls of a round.")
 @click.option("--readers", default=10_000, help="viewers: the number of readers.")
@@ -66,6 +70,8 @@ def main(
     tells,
     per_entity,
     ids,
+    call_ids,
+    failing,
     rounds,
     count,
     readers,
@@ -82,6 +88,8 @@ def main(
         "tells": lambda postgres: telling.rates(postgres, against, rounds, count),
         "host-ids": lambda postgres: telling.hosted_rates(postgres, against, rounds, count),
         "tell-scaling": lambda postgres: telling.scaling(postgres, rounds, 10**6, 50_000, 10_000),
+        "bulk-repair": lambda postgres: bulk_repair.compare_all(postgres, failing),
+        "clean-up": lambda postgres: clean_up.small_and_large(postgres, call_ids),
         "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
         "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
         "logs": lambda postgres: logs.short_and_long(postgres, entries),

@@ -1,10 +1,22 @@
 """Entities on real clusters: the measurements of `tests.bench.entities` at a small size."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
-from tests.bench.entities import faults, hosted, logs, memory, reminders, speed, takeover, tells
+from tests.bench.entities import (
+    bulk_repair,
+    clean_up,
+    faults,
+    hosted,
+    logs,
+    memory,
+    reminders,
+    speed,
+    takeover,
+    tells,
+)
 from tests.support.postgres import Postgres, running_postgres
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
@@ -42,6 +54,21 @@ async def test_short_and_long_logs_are_compared_on_both_databases(postgres: Post
 
 async def test_the_rates_of_tells_and_ids_are_measured(postgres: Postgres) -> None:
     assert (await tells.rates(postgres, None, 1, 40)).count("a second") == 8
+
+
+@pytest.mark.parametrize("is_hosted", [False, True])
+async def test_one_command_runs_all_failing_tells_once_and_in_order(
+    postgres: Postgres, tmp_path: Path, *, is_hosted: bool
+) -> None:
+    url = postgres.fresh_url() if is_hosted else f"sqlite:///{tmp_path}/entities.db"
+    assert len(await bulk_repair.compare(postgres, url, 40, hosted=is_hosted)) == 2
+
+
+async def test_no_statement_passes_the_rows_that_earlier_batches_have_deleted(
+    postgres: Postgres,
+) -> None:
+    for task, usage in (await clean_up.measure(postgres, 120_000)).items():
+        assert max(usage.most_read, usage.most_written) < 10_000, task
 
 
 @pytest.mark.long
