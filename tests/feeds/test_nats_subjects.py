@@ -132,6 +132,19 @@ async def test_a_denied_subscription_is_named(tmp_path, sidecar):
             await stored(sidecar, lambda one: "events.*.0" in one.error and "grant" in one.error)
 
 
+@pytest.mark.external
+async def test_a_cancelled_handler_does_not_pass_for_a_stop_of_a_static_reader(nats, monkeypatch):
+    async def handle(_record):
+        raise asyncio.CancelledError
+
+    monkeypatch.setenv("PARTITION_INDEX", "0")
+    await nats.call("STREAM.CREATE", "HALT", {"name": "HALT", "subjects": ["halt.*"]})
+    await nats.publish("halt.0", 1)
+    where = {"stream": "HALT", "durable": "app", "servers": nats.address}
+    with pytest.raises(RuntimeError, match="raised CancelledError"):
+        await StaticReader("halt.{partition}", 1, handle, **where).run()
+
+
 @pytest.mark.parametrize(
     "settings", [{"on_gap": "stop"}, {"start": datetime.now(UTC)}, {"positions": Seen()}]
 )

@@ -18,7 +18,7 @@ from parti._runtime.forks import is_importing_main
 from parti._runtime.loop import run_with_best_loop
 from parti._runtime.signals import on_stop_signals
 from parti._serving.handler import is_async
-from parti.feeds._tasks import end
+from parti.feeds._tasks import end, is_cancelled
 from parti.nats._durable import Durable
 from parti.nats._durable_reader import BROKER_ERRORS, DurableReader, RecordHandler
 from parti.nats._layout import static_layout
@@ -115,6 +115,11 @@ class StaticReader:
                 await DurableReader(self._owner, self._server, self._durable, self._handle).run()
             else:
                 await self._subscribe()
+        except asyncio.CancelledError as error:
+            if is_cancelled():
+                raise
+            # It would pass for a requested stop, after which the process exits without an error.
+            raise RuntimeError(f"the handler of {self._subject} raised CancelledError") from error
         finally:
             await self._server.close()
 
