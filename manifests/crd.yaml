@@ -1009,11 +1009,11 @@ spec:
                     maxLength: 16
                     pattern: ^([0-9]+(ms|s|m|h))+$
                     description: How long partitions wait for an application that refuses connections
-                      before they are given to other pods; not set means 5s. timeouts.workerGrace applies
-                      only if the entity host itself exits.
+                      before they are given to other pods; not set means 0s, or 5s below cluster level
+                      7. timeouts.workerGrace applies only if the entity host itself exits.
                     x-kubernetes-validations:
-                    - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
-                      message: entities.appGrace must lie between 1ms and 1h
+                    - rule: duration(self) <= duration('1h')
+                      message: entities.appGrace must be at most 1h
                   sleepAfter:
                     type: string
                     maxLength: 16
@@ -1267,12 +1267,12 @@ spec:
                     type: string
                     maxLength: 16
                     pattern: ^([0-9]+(ms|s|m|h))+$
-                    default: 5s
                     description: How long partitions wait for an application container that went away
-                      before they are given to other pods.
+                      before they are given to other pods; not set means 0s, or 5s below cluster level
+                      7.
                     x-kubernetes-validations:
-                    - rule: duration(self) >= duration('1ms') && duration(self) <= duration('1h')
-                      message: timeouts.workerGrace must lie between 1ms and 1h
+                    - rule: duration(self) <= duration('1h')
+                      message: timeouts.workerGrace must be at most 1h
                   unhealthyFailover:
                     type: string
                     maxLength: 16

@@ -50,6 +50,8 @@ class Application:
     ) -> None:
         self.manifest = manifest
         self.is_up = True  # false from a broken connection until the next good probe
+        self.has_died = False  # `watch` has found it dead or frozen
+        self.lost_partitions: set[int] = set()  # of the jobs that were lost since it was last up
         self.has_lease: Callable[[], bool] = lambda: False  # set by the worker
         self._endpoint = endpoint
         self._secret = secret
@@ -90,7 +92,7 @@ class Application:
             self._withdraw(job)
 
     async def watch(
-        self, silence_s: Callable[[], float], turn_timeout_s: float, grace_s: float
+        self, silence_s: Callable[[], float], turn_timeout_s: float, grace_s: Callable[[], float]
     ) -> str:
         """Probe the application until it is down or has changed; then close and return why.
 
@@ -108,8 +110,10 @@ class Application:
             except ConnectionError as error:
                 self._doubt()
                 refusing_since_s = min(refusing_since_s, self._loop.time())
-                if self._loop.time() - refusing_since_s >= grace_s:
-                    self.close(f"the application does not accept connections: {error}")
+                # A reset does not prove that the process has ended.
+                default_s = 0 if isinstance(error, ConnectionRefusedError) else limits.RESTART_S
+                if self._loop.time() - refusing_since_s >= (grace_s() or default_s):
+                    self._give_up(f"the application does not accept connections: {error}")
             except (OSError, ValueError) as error:
                 running = running if failures else set(self._requests)
                 failures, allowed_s = failures + 1, 0.0
@@ -120,11 +124,15 @@ class Application:
                         failures = 0  # it is too busy for the probe, but works
                 is_overdue = self._loop.time() - since_s >= allowed_s
                 if failures >= limits.PROBE_FAILURES_MAX and is_overdue:
-                    self.close(f"the application failed {failures} probes: {error!r}")
+                    self._give_up(f"the application failed {failures} probes: {error!r}")
             else:
                 failures, refusing_since_s = 0, math.inf
                 self._probed(manifest)
         return self._closed
+
+    def _give_up(self, why: str) -> None:
+        self.has_died = not self._closed
+        self.close(why)
 
     def close(self, why: str) -> None:
         """Close all connections, and raise AbandonedError in all current and future jobs."""
@@ -246,6 +254,7 @@ class Application:
         jobs = [job for job in request.jobs.values() if not job.answer.done()]
         self._counts.lost_turns += len(jobs)
         for job in jobs:
+            self.lost_partitions.add(job.partition)
             job.losses, job.was_lost, job.request = job.losses + 1, True, None
             if job.on_loss is not None:
                 job.on_loss(job.losses)
@@ -323,6 +332,7 @@ class Application:
             self.close(_CHANGED)
         elif not self._in_doubt.is_set():
             self.is_up = True
+            self.lost_partitions.clear()
             self._flush()
 
 

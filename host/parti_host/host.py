@@ -26,7 +26,7 @@ class Host:
         self,
         endpoint: Endpoint,
         *,
-        grace_s: float = limits.GRACE_MS / 1000,
+        grace_s: float = 0.0,
         secret: str = "",
         **options: Any,
     ) -> None:

@@ -85,6 +85,7 @@ class Job:
     fields: bytes  # the fields of its line, except `n` and `timeout_ms`
     timeout_s: float
     answer: asyncio.Future[Line]
+    partition: int = 0
     # Among jobs that must run alone, the lowest rank is first: a job may wait for lower ranks.
     rank: int = 0
     number: int = 0

@@ -13,7 +13,6 @@ from parti.entities._hosting import Store, entity_limits, store_at, store_from_f
 from parti_common.logs import LogFormat
 from parti_common.settings.definitions import read_values, setting, settings_of
 from parti_common.settings.kinds import BadValueError, BindAddress, Choice, Number
-from parti_host import limits
 from parti_http1_client.dialling import Endpoint
 from parti_server.worker_url import worker_endpoint
 
@@ -76,7 +75,10 @@ class HostConfig:
     )
     turn_timeout_ms: int = _ms(60_000, 1, "a turn that takes longer fails")
     app_grace_ms: int = _ms(
-        limits.GRACE_MS, 1, "how long partitions wait for an application that refuses connections"
+        0,
+        0,
+        "how long partitions wait for an application that refuses connections; below level 7, 0 "
+        "means 5000",
     )
     sleep_after_ms: int = _ms(300_000, 0, "an entity leaves memory after this time without a call")
     remember_calls_ms: int = _ms(

@@ -302,7 +302,7 @@ class Welcome(_message.Message):
     def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., member_id: _Optional[int] = ..., member_name: _Optional[str] = ..., partitions: _Optional[int] = ..., payload_bytes_max: _Optional[int] = ..., in_flight_max: _Optional[int] = ..., key_bytes_max: _Optional[int] = ..., headers_bytes_max: _Optional[int] = ..., drain_ms: _Optional[int] = ..., streams_max: _Optional[int] = ..., boottime_ms: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ..., packed: _Optional[bool] = ..., worker_silence_ms: _Optional[int] = ..., health_every_ms: _Optional[int] = ...) -> None: ...
 
 class WorkerFrame(_message.Message):
-    __slots__ = ("hello", "started", "results", "released", "closing", "closing_within_ms", "busy", "load", "memory", "prepared", "entity_counts", "feed_counts", "awaiting_keys", "health")
+    __slots__ = ("hello", "started", "results", "released", "closing", "closing_within_ms", "busy", "load", "memory", "prepared", "entity_counts", "feed_counts", "awaiting_keys", "health", "crash")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     STARTED_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
@@ -317,6 +317,7 @@ class WorkerFrame(_message.Message):
     FEED_COUNTS_FIELD_NUMBER: _ClassVar[int]
     AWAITING_KEYS_FIELD_NUMBER: _ClassVar[int]
     HEALTH_FIELD_NUMBER: _ClassVar[int]
+    CRASH_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     started: _containers.RepeatedCompositeFieldContainer[Started]
     results: Results
@@ -331,7 +332,14 @@ class WorkerFrame(_message.Message):
     feed_counts: FeedCounts
     awaiting_keys: _containers.RepeatedScalarFieldContainer[bytes]
     health: HealthReport
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., started: _Optional[_Iterable[_Union[Started, _Mapping]]] = ..., results: _Optional[_Union[Results, _Mapping]] = ..., released: _Optional[_Iterable[_Union[Released, _Mapping]]] = ..., closing: _Optional[bool] = ..., closing_within_ms: _Optional[int] = ..., busy: _Optional[_Union[Busy, _Mapping]] = ..., load: _Optional[_Union[Load, _Mapping]] = ..., memory: _Optional[_Union[MemoryPiece, _Mapping]] = ..., prepared: _Optional[_Iterable[int]] = ..., entity_counts: _Optional[_Union[EntityCounts, _Mapping]] = ..., feed_counts: _Optional[_Union[FeedCounts, _Mapping]] = ..., awaiting_keys: _Optional[_Iterable[bytes]] = ..., health: _Optional[_Union[HealthReport, _Mapping]] = ...) -> None: ...
+    crash: Crash
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., started: _Optional[_Iterable[_Union[Started, _Mapping]]] = ..., results: _Optional[_Union[Results, _Mapping]] = ..., released: _Optional[_Iterable[_Union[Released, _Mapping]]] = ..., closing: _Optional[bool] = ..., closing_within_ms: _Optional[int] = ..., busy: _Optional[_Union[Busy, _Mapping]] = ..., load: _Optional[_Union[Load, _Mapping]] = ..., memory: _Optional[_Union[MemoryPiece, _Mapping]] = ..., prepared: _Optional[_Iterable[int]] = ..., entity_counts: _Optional[_Union[EntityCounts, _Mapping]] = ..., feed_counts: _Optional[_Union[FeedCounts, _Mapping]] = ..., awaiting_keys: _Optional[_Iterable[bytes]] = ..., health: _Optional[_Union[HealthReport, _Mapping]] = ..., crash: _Optional[_Union[Crash, _Mapping]] = ...) -> None: ...
+
+class Crash(_message.Message):
+    __slots__ = ("partitions",)
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, partitions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class HealthReport(_message.Message):
     __slots__ = ("problem", "check", "took_ms")
@@ -455,7 +463,7 @@ class Load(_message.Message):
     def __init__(self, partition: _Optional[_Iterable[int]] = ..., seconds: _Optional[_Iterable[float]] = ..., charges: _Optional[_Iterable[float]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits", "item_sets", "key_order", "shared_methods", "holds_messages", "memory_format", "prepares", "entity_versions", "checks_health")
+    __slots__ = ("protocol_version", "name", "credits", "partition_credits", "follows_splits", "item_sets", "key_order", "shared_methods", "holds_messages", "memory_format", "prepares", "entity_versions", "checks_health", "has_background_work")
     class EntityVersionsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -476,6 +484,7 @@ class Hello(_message.Message):
     PREPARES_FIELD_NUMBER: _ClassVar[int]
     ENTITY_VERSIONS_FIELD_NUMBER: _ClassVar[int]
     CHECKS_HEALTH_FIELD_NUMBER: _ClassVar[int]
+    HAS_BACKGROUND_WORK_FIELD_NUMBER: _ClassVar[int]
     protocol_version: int
     name: str
     credits: int
@@ -489,7 +498,8 @@ class Hello(_message.Message):
     prepares: bool
     entity_versions: _containers.ScalarMap[str, int]
     checks_health: bool
-    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ..., key_order: _Optional[bool] = ..., shared_methods: _Optional[_Iterable[str]] = ..., holds_messages: _Optional[bool] = ..., memory_format: _Optional[str] = ..., prepares: _Optional[bool] = ..., entity_versions: _Optional[_Mapping[str, int]] = ..., checks_health: _Optional[bool] = ...) -> None: ...
+    has_background_work: bool
+    def __init__(self, protocol_version: _Optional[int] = ..., name: _Optional[str] = ..., credits: _Optional[int] = ..., partition_credits: _Optional[int] = ..., follows_splits: _Optional[bool] = ..., item_sets: _Optional[_Union[ItemSets, _Mapping]] = ..., key_order: _Optional[bool] = ..., shared_methods: _Optional[_Iterable[str]] = ..., holds_messages: _Optional[bool] = ..., memory_format: _Optional[str] = ..., prepares: _Optional[bool] = ..., entity_versions: _Optional[_Mapping[str, int]] = ..., checks_health: _Optional[bool] = ..., has_background_work: _Optional[bool] = ...) -> None: ...
 
 class Started(_message.Message):
     __slots__ = ("partition", "epoch")
@@ -546,14 +556,16 @@ class SidecarFrame(_message.Message):
     def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., lease: _Optional[_Union[Lease, _Mapping]] = ..., assign: _Optional[_Iterable[_Union[Assign, _Mapping]]] = ..., deliver: _Optional[_Union[Deliver, _Mapping]] = ..., cancel: _Optional[_Iterable[_Union[Cancel, _Mapping]]] = ..., revoke: _Optional[_Iterable[_Union[Revoke, _Mapping]]] = ..., closed: _Optional[str] = ..., closed_reason: _Optional[_Union[_errors_pb2.Reason, str]] = ..., memory: _Optional[_Union[MemoryPiece, _Mapping]] = ..., prepare: _Optional[_Iterable[_Union[Prepare, _Mapping]]] = ...) -> None: ...
 
 class Lease(_message.Message):
-    __slots__ = ("until_boottime_ms", "written_boottime_ms", "shared_calls_only")
+    __slots__ = ("until_boottime_ms", "written_boottime_ms", "shared_calls_only", "keeps_suspects")
     UNTIL_BOOTTIME_MS_FIELD_NUMBER: _ClassVar[int]
     WRITTEN_BOOTTIME_MS_FIELD_NUMBER: _ClassVar[int]
     SHARED_CALLS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_SUSPECTS_FIELD_NUMBER: _ClassVar[int]
     until_boottime_ms: int
     written_boottime_ms: int
     shared_calls_only: bool
-    def __init__(self, until_boottime_ms: _Optional[int] = ..., written_boottime_ms: _Optional[int] = ..., shared_calls_only: _Optional[bool] = ...) -> None: ...
+    keeps_suspects: bool
+    def __init__(self, until_boottime_ms: _Optional[int] = ..., written_boottime_ms: _Optional[int] = ..., shared_calls_only: _Optional[bool] = ..., keeps_suspects: _Optional[bool] = ...) -> None: ...
 
 class Assign(_message.Message):
     __slots__ = ("partition", "epoch", "partitions", "former_partitions", "ancestors", "memory_follows")

@@ -83,7 +83,7 @@ EXECUTED_YES: Executed
 EXECUTED_UNKNOWN: Executed
 
 class ErrorDetail(_message.Message):
-    __slots__ = ("reason", "executed", "retry_after_ms", "owner", "epoch", "table_index", "message", "newer_reason", "not_executed", "partitions", "worker_died", "indirect", "duplicate_identity", "worker_refuses", "in_order")
+    __slots__ = ("reason", "executed", "retry_after_ms", "owner", "epoch", "table_index", "message", "newer_reason", "not_executed", "partitions", "worker_died", "indirect", "duplicate_identity", "worker_refuses", "in_order", "confined")
     REASON_FIELD_NUMBER: _ClassVar[int]
     EXECUTED_FIELD_NUMBER: _ClassVar[int]
     RETRY_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
@@ -99,6 +99,7 @@ class ErrorDetail(_message.Message):
     DUPLICATE_IDENTITY_FIELD_NUMBER: _ClassVar[int]
     WORKER_REFUSES_FIELD_NUMBER: _ClassVar[int]
     IN_ORDER_FIELD_NUMBER: _ClassVar[int]
+    CONFINED_FIELD_NUMBER: _ClassVar[int]
     reason: Reason
     executed: Executed
     retry_after_ms: int
@@ -114,7 +115,8 @@ class ErrorDetail(_message.Message):
     duplicate_identity: bool
     worker_refuses: bool
     in_order: bool
-    def __init__(self, reason: _Optional[_Union[Reason, str]] = ..., executed: _Optional[_Union[Executed, str]] = ..., retry_after_ms: _Optional[int] = ..., owner: _Optional[int] = ..., epoch: _Optional[int] = ..., table_index: _Optional[int] = ..., message: _Optional[str] = ..., newer_reason: _Optional[_Union[Reason, str]] = ..., not_executed: _Optional[bool] = ..., partitions: _Optional[int] = ..., worker_died: _Optional[bool] = ..., indirect: _Optional[bool] = ..., duplicate_identity: _Optional[bool] = ..., worker_refuses: _Optional[bool] = ..., in_order: _Optional[bool] = ...) -> None: ...
+    confined: bool
+    def __init__(self, reason: _Optional[_Union[Reason, str]] = ..., executed: _Optional[_Union[Executed, str]] = ..., retry_after_ms: _Optional[int] = ..., owner: _Optional[int] = ..., epoch: _Optional[int] = ..., table_index: _Optional[int] = ..., message: _Optional[str] = ..., newer_reason: _Optional[_Union[Reason, str]] = ..., not_executed: _Optional[bool] = ..., partitions: _Optional[int] = ..., worker_died: _Optional[bool] = ..., indirect: _Optional[bool] = ..., duplicate_identity: _Optional[bool] = ..., worker_refuses: _Optional[bool] = ..., in_order: _Optional[bool] = ..., confined: _Optional[bool] = ...) -> None: ...
 
 class ItemError(_message.Message):
     __slots__ = ("position", "detail")

@@ -87,6 +87,12 @@ class Revoke(_Message, frozen=True):
     requests_until_ms: int = 0
 
 
+class Confined(_Message, frozen=True):
+    """This member's confined partitions, with the error for requests that are not admitted."""
+
+    errors: dict[int, str]
+
+
 class Located(_Message, frozen=True):
     """The answer to `Locate`: the member's link address, or port 0 if it is unavailable."""
 
@@ -153,6 +159,12 @@ class ServerGone(_Message, frozen=True):
     """The server has refused a connection."""
 
 
+class BrokeOff(_Message, frozen=True):
+    """The server has broken off a request of this partition, as it does when it dies."""
+
+    partition: int
+
+
 class Left(_Message, frozen=True):
     """No client is being served any more, and the other gateways have closed their links."""
 
@@ -208,9 +220,19 @@ class Report(_Message, frozen=True):
 
 
 Order = (
-    Identity | TableRows | Lease | Start | Revoke | Located | Reroute | Draining | Leave | Measure
+    Identity
+    | TableRows
+    | Lease
+    | Start
+    | Revoke
+    | Confined
+    | Located
+    | Reroute
+    | Draining
+    | Leave
+    | Measure
 )
-Notice = Closed | Locate | LinkFailed | Busy | ServerGone | Left | Measured | Report
+Notice = Closed | Locate | LinkFailed | Busy | ServerGone | BrokeOff | Left | Measured | Report
 
 ORDERS: msgspec.msgpack.Decoder[Order] = msgspec.msgpack.Decoder(Order)
 NOTICES: msgspec.msgpack.Decoder[Notice] = msgspec.msgpack.Decoder(Notice)

@@ -279,7 +279,7 @@ REFUSED_BY_RULES = (
             f"{field} must lie between",
             by_rule=True,
         )
-        for name in ("turnTimeout", "appGrace", "sleepAfter", "rememberCalls")
+        for name in ("turnTimeout", "sleepAfter", "rememberCalls")
         for field in [f"entities.{name}"]
     ),
     Creation(
@@ -425,9 +425,15 @@ REFUSED_BY_RULES = (
     ),
     Creation("no handover", {"timeouts.handover": "0s"}, "be at least 100ms", by_rule=True),
     Creation(
-        "no grace",
-        {"timeouts.workerGrace": "0s"},
-        "timeouts.workerGrace must lie between 1ms and 1h",
+        "an endless grace",
+        {"timeouts.workerGrace": "61m"},
+        "timeouts.workerGrace must be at most 1h",
+        by_rule=True,
+    ),
+    Creation(
+        "an endless grace behind the host",
+        {**_ENTITIES, "http.port": 8080, "entities.appGrace": "61m"},
+        "entities.appGrace must be at most 1h",
         by_rule=True,
     ),
     Creation(

@@ -119,8 +119,8 @@ MESSAGES: Final = (
         "a later message overtakes one that was refused for a lapsed lease",
         "parti_shard/owner/intake.py",
         "Intake.refuse",
-        "if stream is not None and stream is not self.local and failure.reason in TRANSIENT:",
-        "if stream is not None and stream is not self.local and failure.reason is Reason.OK:",
+        "returns = failure.reason in TRANSIENT and not failure.confined",
+        "returns = False",
         (_OWNER + "after_a_lease_lapse_nothing_overtakes_until_the_origin_restarts_the_lane",),
     ),
     Mutant(

@@ -220,6 +220,31 @@ async def test_no_move_waits_for_the_calls_of_a_dead_application(box, app, closi
     assert closing_within_ms == [1]
 
 
+@pytest.mark.parametrize("grace_s", [0])
+@pytest.mark.parametrize("keeps_suspects", [False, True])
+async def test_by_default_the_host_waits_only_if_the_cluster_confines_nothing(
+    box, app, monkeypatch, keeps_suspects
+):
+    crashes, take = [], FakeSidecar.worker_said
+
+    def record(self, worker, frame):
+        if frame.HasField("crash"):
+            crashes.append(list(frame.crash.partitions))
+        take(self, worker, frame)
+
+    monkeypatch.setattr(FakeSidecar, "worker_said", record)
+    monkeypatch.setattr(limits, "RESTART_S", 3_600 if keeps_suspects else 0.3)
+    box.host.worker._ownership.sidecar_keeps_suspects = keeps_suspects
+    turn = ensure_future(box.entity(Log, "a").add_slowly("g"))
+    await until(lambda: app.seen)
+    began_s = asyncio.get_running_loop().time()
+    await app.stop()
+    await until(lambda: box.host.worker is None)
+    assert keeps_suspects or asyncio.get_running_loop().time() - began_s >= 0.3
+    assert crashes == [[parti.partition_of("a", box.sidecar.partitions)]]
+    turn.cancel()
+
+
 @pytest.mark.parametrize("grace_s", [0.001])
 async def test_a_stopping_host_waits_only_while_its_application_lives(box, app, closing_within_ms):
     turn = ensure_future(box.entity(Log, "a").add_slowly("g"))

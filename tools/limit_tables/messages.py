@@ -205,6 +205,14 @@ WORKERS = (
         "parti/test_warm.py::test_memory_above_the_limit_is_logged_and_the_next_epoch_is_cold",
     ),
     row(
+        "The wait of a partition that may have killed its worker",
+        span(ROUTER.suspect_wait_ms),
+        "It moves if no worker has attached, and otherwise starts beside the other suspects. "
+        "A confined partition stays.",
+        "parti_shard/owner/test_suspects.py::test_suspects_leave_if_no_worker_returns",
+        "parti_shard/owner/test_suspects.py::test_slow_loads_delay_no_suspect_by_more_than_the_wait",
+    ),
+    row(
         "The time in which a worker answers no ping",
         setting("worker_silence_ms", span(ROUTER.worker_silence_ms)),
         "The worker is detached. An idle worker that answers pings stays.",

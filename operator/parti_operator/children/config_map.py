@@ -82,7 +82,8 @@ def shared_settings(cluster: ClusterSpec) -> dict[str, Any]:
         "available_for_ms": cluster.available_for_ms,
         "drain_ms": times.drain_ms,
         "handover_ms": times.handover_ms,
-        "worker_grace_ms": times.worker_grace_ms,
+        # 0 is the default, and sidecars of 0.15 reject it.
+        **({"worker_grace_ms": times.worker_grace_ms} if times.worker_grace_ms else {}),
         "termination_grace_ms": grace_period_s(cluster) * 1_000,
         "removal_grace_ms": _REMOVAL_GRACE_MS,
         "log_level": cluster.sidecar.log_level,

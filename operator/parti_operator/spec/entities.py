@@ -14,7 +14,7 @@ _TIMES: Final = {
     "turnTimeout": ("PARTI_HOST_TURN_TIMEOUT_MS", 1, _HOUR_MS),
     "sleepAfter": ("PARTI_HOST_SLEEP_AFTER_MS", 1, 24 * _HOUR_MS),
     "rememberCalls": ("PARTI_HOST_REMEMBER_CALLS_MS", 60_000, 720 * _HOUR_MS),
-    "appGrace": ("PARTI_HOST_APP_GRACE_MS", 1, _HOUR_MS),
+    "appGrace": ("PARTI_HOST_APP_GRACE_MS", 0, _HOUR_MS),
 }
 # Fields of `spec.http` that configure the delivery of messages, which the host replaces.
 _OF_MESSAGES: Final = (
@@ -33,9 +33,10 @@ def read_entities(spec: Section) -> Entities | None:
     for field in filter(http.has, _OF_MESSAGES):
         raise http.refusal(field, "has no effect with entities: remove it")
     settings = [
-        (variable, str(given.duration_ms(field, low_ms, high_ms)))
+        (variable, str(value_ms))
         for field, (variable, low_ms, high_ms) in _TIMES.items()
-        if given.has(field)
+        # 0 is the default of appGrace, and hosts of 0.15 reject it.
+        if given.has(field) and (value_ms := given.duration_ms(field, low_ms, high_ms))
     ]
     if given.has("awakeMax"):
         settings.append(("PARTI_HOST_AWAKE_MAX", str(given.number("awakeMax", 1, _AWAKE_MAX))))

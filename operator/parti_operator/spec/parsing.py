@@ -234,11 +234,13 @@ def _timeouts(section: Section) -> Timeouts:
         patience_ms = section.duration_ms("patience", 0, HOUR_MS // 2)
         if drain_ms == DRAIN_MS:
             drain_ms = derive_timeouts(handover_ms=handover_ms, patience_ms=patience_ms).drain_ms
+    has_grace = section.has("workerGrace")
     return Timeouts(
         drain_ms=drain_ms,
         handover_ms=handover_ms,
         patience_ms=patience_ms,
-        worker_grace_ms=section.duration_ms("workerGrace", 1, HOUR_MS),
+        worker_grace_ms=section.duration_ms("workerGrace", 0, HOUR_MS) if has_grace else 0,
+        has_former_grace=has_grace and section.text("workerGrace") == "5s",
         failure_ms=section.duration_ms("failure", SECOND_MS, DAY_MS),
     )
 

@@ -144,6 +144,7 @@ class Timeouts:
     worker_grace_ms: int
     failure_ms: int  # a member that is silent for this long may be replaced
     patience_ms: int | None = None  # None if the spec does not set it
+    has_former_grace: bool = False  # it is spelled as the default that 0.15 stored in each spec
 
     @property
     def effective_patience_ms(self) -> int:

@@ -1633,6 +1633,7 @@ type WorkerFrame struct {
 	// behind handlers that await. Shared calls that wait behind messages of these keys then pass.
 	AwaitingKeys  [][]byte      `protobuf:"bytes,31,rep,name=awaiting_keys,json=awaitingKeys,proto3" json:"awaiting_keys,omitempty"`
 	Health        *HealthReport `protobuf:"bytes,50,opt,name=health,proto3" json:"health,omitempty"` // from workers with `checks_health`, every `health_every_ms`
+	Crash         *Crash        `protobuf:"bytes,60,opt,name=crash,proto3" json:"crash,omitempty"`   // processed first; `closing` must follow, or be in the same frame
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1765,6 +1766,58 @@ func (x *WorkerFrame) GetHealth() *HealthReport {
 	return nil
 }
 
+func (x *WorkerFrame) GetCrash() *Crash {
+	if x != nil {
+		return x.Crash
+	}
+	return nil
+}
+
+// From a worker that passes its work to an application in another process: that process has died.
+type Crash struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partitions    []uint32               `protobuf:"varint,1,rep,packed,name=partitions,proto3" json:"partitions,omitempty"` // those whose work it has broken off, one of which may be the cause
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Crash) Reset() {
+	*x = Crash{}
+	mi := &file_parti_v1_app_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Crash) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Crash) ProtoMessage() {}
+
+func (x *Crash) ProtoReflect() protoreflect.Message {
+	mi := &file_parti_v1_app_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Crash.ProtoReflect.Descriptor instead.
+func (*Crash) Descriptor() ([]byte, []int) {
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Crash) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
 // The result of the worker's checks of what it depends on. A check that is still running when the next
 // one is due has failed: report that at every interval until it ends.
 type HealthReport struct {
@@ -1778,7 +1831,7 @@ type HealthReport struct {
 
 func (x *HealthReport) Reset() {
 	*x = HealthReport{}
-	mi := &file_parti_v1_app_proto_msgTypes[26]
+	mi := &file_parti_v1_app_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1843,7 @@ func (x *HealthReport) String() string {
 func (*HealthReport) ProtoMessage() {}
 
 func (x *HealthReport) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[26]
+	mi := &file_parti_v1_app_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1856,7 @@ func (x *HealthReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReport.ProtoReflect.Descriptor instead.
 func (*HealthReport) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{26}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HealthReport) GetProblem() string {
@@ -1841,7 +1894,7 @@ type FeedCounts struct {
 
 func (x *FeedCounts) Reset() {
 	*x = FeedCounts{}
-	mi := &file_parti_v1_app_proto_msgTypes[27]
+	mi := &file_parti_v1_app_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1906,7 @@ func (x *FeedCounts) String() string {
 func (*FeedCounts) ProtoMessage() {}
 
 func (x *FeedCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[27]
+	mi := &file_parti_v1_app_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +1919,7 @@ func (x *FeedCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedCounts.ProtoReflect.Descriptor instead.
 func (*FeedCounts) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{27}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FeedCounts) GetCalls() uint32 {
@@ -1927,7 +1980,7 @@ type EntityCounts struct {
 
 func (x *EntityCounts) Reset() {
 	*x = EntityCounts{}
-	mi := &file_parti_v1_app_proto_msgTypes[28]
+	mi := &file_parti_v1_app_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +1992,7 @@ func (x *EntityCounts) String() string {
 func (*EntityCounts) ProtoMessage() {}
 
 func (x *EntityCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[28]
+	mi := &file_parti_v1_app_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2005,7 @@ func (x *EntityCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntityCounts.ProtoReflect.Descriptor instead.
 func (*EntityCounts) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{28}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EntityCounts) GetTurns() uint64 {
@@ -2096,7 +2149,7 @@ type MemoryPiece struct {
 
 func (x *MemoryPiece) Reset() {
 	*x = MemoryPiece{}
-	mi := &file_parti_v1_app_proto_msgTypes[29]
+	mi := &file_parti_v1_app_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2161,7 @@ func (x *MemoryPiece) String() string {
 func (*MemoryPiece) ProtoMessage() {}
 
 func (x *MemoryPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[29]
+	mi := &file_parti_v1_app_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2174,7 @@ func (x *MemoryPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryPiece.ProtoReflect.Descriptor instead.
 func (*MemoryPiece) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{29}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MemoryPiece) GetPartition() uint32 {
@@ -2170,7 +2223,7 @@ type Prepare struct {
 
 func (x *Prepare) Reset() {
 	*x = Prepare{}
-	mi := &file_parti_v1_app_proto_msgTypes[30]
+	mi := &file_parti_v1_app_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2182,7 +2235,7 @@ func (x *Prepare) String() string {
 func (*Prepare) ProtoMessage() {}
 
 func (x *Prepare) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[30]
+	mi := &file_parti_v1_app_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2195,7 +2248,7 @@ func (x *Prepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prepare.ProtoReflect.Descriptor instead.
 func (*Prepare) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{30}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Prepare) GetPartition() uint32 {
@@ -2223,7 +2276,7 @@ type Busy struct {
 
 func (x *Busy) Reset() {
 	*x = Busy{}
-	mi := &file_parti_v1_app_proto_msgTypes[31]
+	mi := &file_parti_v1_app_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2235,7 +2288,7 @@ func (x *Busy) String() string {
 func (*Busy) ProtoMessage() {}
 
 func (x *Busy) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[31]
+	mi := &file_parti_v1_app_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2248,7 +2301,7 @@ func (x *Busy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Busy.ProtoReflect.Descriptor instead.
 func (*Busy) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{31}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Busy) GetPartition() []uint32 {
@@ -2271,7 +2324,7 @@ type Load struct {
 
 func (x *Load) Reset() {
 	*x = Load{}
-	mi := &file_parti_v1_app_proto_msgTypes[32]
+	mi := &file_parti_v1_app_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2336,7 @@ func (x *Load) String() string {
 func (*Load) ProtoMessage() {}
 
 func (x *Load) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[32]
+	mi := &file_parti_v1_app_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2349,7 @@ func (x *Load) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Load.ProtoReflect.Descriptor instead.
 func (*Load) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{32}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Load) GetPartition() []uint32 {
@@ -2347,13 +2400,16 @@ type Hello struct {
 	Prepares       bool              `protobuf:"varint,21,opt,name=prepares,proto3" json:"prepares,omitempty"`                                                                                                             // the worker answers Prepare
 	EntityVersions map[string]uint32 `protobuf:"bytes,22,rep,name=entity_versions,json=entityVersions,proto3" json:"entity_versions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the version of each kind of entity that it runs
 	ChecksHealth   bool              `protobuf:"varint,23,opt,name=checks_health,json=checksHealth,proto3" json:"checks_health,omitempty"`                                                                                 // the worker sends HealthReport if the Welcome asks for it
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The worker does work for its partitions that needs no message, such as reading a feed, so that
+	// any of them may be the cause of its death. Entities and item sets imply it.
+	HasBackgroundWork bool `protobuf:"varint,24,opt,name=has_background_work,json=hasBackgroundWork,proto3" json:"has_background_work,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_parti_v1_app_proto_msgTypes[33]
+	mi := &file_parti_v1_app_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2365,7 +2421,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[33]
+	mi := &file_parti_v1_app_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2378,7 +2434,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{33}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Hello) GetProtocolVersion() uint32 {
@@ -2472,6 +2528,13 @@ func (x *Hello) GetChecksHealth() bool {
 	return false
 }
 
+func (x *Hello) GetHasBackgroundWork() bool {
+	if x != nil {
+		return x.HasBackgroundWork
+	}
+	return false
+}
+
 type Started struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -2482,7 +2545,7 @@ type Started struct {
 
 func (x *Started) Reset() {
 	*x = Started{}
-	mi := &file_parti_v1_app_proto_msgTypes[34]
+	mi := &file_parti_v1_app_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2557,7 @@ func (x *Started) String() string {
 func (*Started) ProtoMessage() {}
 
 func (x *Started) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[34]
+	mi := &file_parti_v1_app_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2570,7 @@ func (x *Started) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Started.ProtoReflect.Descriptor instead.
 func (*Started) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{34}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Started) GetPartition() uint32 {
@@ -2535,7 +2598,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_parti_v1_app_proto_msgTypes[35]
+	mi := &file_parti_v1_app_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2547,7 +2610,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[35]
+	mi := &file_parti_v1_app_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2560,7 +2623,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{35}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Released) GetPartition() uint32 {
@@ -2596,7 +2659,7 @@ type Results struct {
 
 func (x *Results) Reset() {
 	*x = Results{}
-	mi := &file_parti_v1_app_proto_msgTypes[36]
+	mi := &file_parti_v1_app_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2608,7 +2671,7 @@ func (x *Results) String() string {
 func (*Results) ProtoMessage() {}
 
 func (x *Results) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[36]
+	mi := &file_parti_v1_app_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2621,7 +2684,7 @@ func (x *Results) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Results.ProtoReflect.Descriptor instead.
 func (*Results) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{36}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Results) GetId() []uint64 {
@@ -2672,7 +2735,7 @@ type SidecarFrame struct {
 
 func (x *SidecarFrame) Reset() {
 	*x = SidecarFrame{}
-	mi := &file_parti_v1_app_proto_msgTypes[37]
+	mi := &file_parti_v1_app_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +2747,7 @@ func (x *SidecarFrame) String() string {
 func (*SidecarFrame) ProtoMessage() {}
 
 func (x *SidecarFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[37]
+	mi := &file_parti_v1_app_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +2760,7 @@ func (x *SidecarFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SidecarFrame.ProtoReflect.Descriptor instead.
 func (*SidecarFrame) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{37}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SidecarFrame) GetWelcome() *Welcome {
@@ -2778,13 +2841,15 @@ type Lease struct {
 	WrittenBoottimeMs uint64                 `protobuf:"varint,20,opt,name=written_boottime_ms,json=writtenBoottimeMs,proto3" json:"written_boottime_ms,omitempty"`
 	// Always true. Without it, an entity worker of 0.15 runs the turns that shared methods call.
 	SharedCallsOnly bool `protobuf:"varint,21,opt,name=shared_calls_only,json=sharedCallsOnly,proto3" json:"shared_calls_only,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The cluster confines a partition that kills its workers, so a Crash need not be delayed.
+	KeepsSuspects bool `protobuf:"varint,22,opt,name=keeps_suspects,json=keepsSuspects,proto3" json:"keeps_suspects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_parti_v1_app_proto_msgTypes[38]
+	mi := &file_parti_v1_app_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2796,7 +2861,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[38]
+	mi := &file_parti_v1_app_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2809,7 +2874,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{38}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Lease) GetUntilBoottimeMs() uint64 {
@@ -2833,6 +2898,13 @@ func (x *Lease) GetSharedCallsOnly() bool {
 	return false
 }
 
+func (x *Lease) GetKeepsSuspects() bool {
+	if x != nil {
+		return x.KeepsSuspects
+	}
+	return false
+}
+
 type Assign struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -2849,7 +2921,7 @@ type Assign struct {
 
 func (x *Assign) Reset() {
 	*x = Assign{}
-	mi := &file_parti_v1_app_proto_msgTypes[39]
+	mi := &file_parti_v1_app_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2861,7 +2933,7 @@ func (x *Assign) String() string {
 func (*Assign) ProtoMessage() {}
 
 func (x *Assign) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[39]
+	mi := &file_parti_v1_app_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2874,7 +2946,7 @@ func (x *Assign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assign.ProtoReflect.Descriptor instead.
 func (*Assign) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{39}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Assign) GetPartition() uint32 {
@@ -2933,7 +3005,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_parti_v1_app_proto_msgTypes[40]
+	mi := &file_parti_v1_app_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2945,7 +3017,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[40]
+	mi := &file_parti_v1_app_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2958,7 +3030,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{40}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Ancestor) GetPartition() uint32 {
@@ -2993,7 +3065,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_parti_v1_app_proto_msgTypes[41]
+	mi := &file_parti_v1_app_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3005,7 +3077,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[41]
+	mi := &file_parti_v1_app_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3018,7 +3090,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{41}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Revoke) GetPartition() uint32 {
@@ -3052,7 +3124,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_parti_v1_app_proto_msgTypes[42]
+	mi := &file_parti_v1_app_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3064,7 +3136,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[42]
+	mi := &file_parti_v1_app_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3077,7 +3149,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{42}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Cancel) GetPartition() uint32 {
@@ -3111,7 +3183,7 @@ type Deliver struct {
 
 func (x *Deliver) Reset() {
 	*x = Deliver{}
-	mi := &file_parti_v1_app_proto_msgTypes[43]
+	mi := &file_parti_v1_app_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3123,7 +3195,7 @@ func (x *Deliver) String() string {
 func (*Deliver) ProtoMessage() {}
 
 func (x *Deliver) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[43]
+	mi := &file_parti_v1_app_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3136,7 +3208,7 @@ func (x *Deliver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deliver.ProtoReflect.Descriptor instead.
 func (*Deliver) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{43}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Deliver) GetId() []uint64 {
@@ -3347,7 +3419,7 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x10memory_bytes_max\x18\x15 \x01(\x04R\x0ememoryBytesMax\x12\x16\n" +
 	"\x06packed\x18\x16 \x01(\bR\x06packed\x12*\n" +
 	"\x11worker_silence_ms\x18\x1e \x01(\rR\x0fworkerSilenceMs\x12&\n" +
-	"\x0fhealth_every_ms\x18\x1f \x01(\rR\rhealthEveryMs\"\xe0\x04\n" +
+	"\x0fhealth_every_ms\x18\x1f \x01(\rR\rhealthEveryMs\"\x87\x05\n" +
 	"\vWorkerFrame\x12%\n" +
 	"\x05hello\x18\x01 \x01(\v2\x0f.parti.v1.HelloR\x05hello\x12+\n" +
 	"\astarted\x18\x02 \x03(\v2\x11.parti.v1.StartedR\astarted\x12+\n" +
@@ -3363,7 +3435,12 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\vfeed_counts\x18( \x01(\v2\x14.parti.v1.FeedCountsR\n" +
 	"feedCounts\x12#\n" +
 	"\rawaiting_keys\x18\x1f \x03(\fR\fawaitingKeys\x12.\n" +
-	"\x06health\x182 \x01(\v2\x16.parti.v1.HealthReportR\x06health\"W\n" +
+	"\x06health\x182 \x01(\v2\x16.parti.v1.HealthReportR\x06health\x12%\n" +
+	"\x05crash\x18< \x01(\v2\x0f.parti.v1.CrashR\x05crash\"'\n" +
+	"\x05Crash\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\rR\n" +
+	"partitions\"W\n" +
 	"\fHealthReport\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x14\n" +
 	"\x05check\x18\x02 \x01(\tR\x05check\x12\x17\n" +
@@ -3420,7 +3497,7 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x04Load\x12\x1c\n" +
 	"\tpartition\x18\x01 \x03(\rR\tpartition\x12\x18\n" +
 	"\aseconds\x18\x02 \x03(\x01R\aseconds\x12\x18\n" +
-	"\acharges\x18\x03 \x03(\x01R\acharges\"\xc7\x04\n" +
+	"\acharges\x18\x03 \x03(\x01R\acharges\"\xf7\x04\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -3435,7 +3512,8 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\rmemory_format\x18\x14 \x01(\tR\fmemoryFormat\x12\x1a\n" +
 	"\bprepares\x18\x15 \x01(\bR\bprepares\x12L\n" +
 	"\x0fentity_versions\x18\x16 \x03(\v2#.parti.v1.Hello.EntityVersionsEntryR\x0eentityVersions\x12#\n" +
-	"\rchecks_health\x18\x17 \x01(\bR\fchecksHealth\x1aA\n" +
+	"\rchecks_health\x18\x17 \x01(\bR\fchecksHealth\x12.\n" +
+	"\x13has_background_work\x18\x18 \x01(\bR\x11hasBackgroundWork\x1aA\n" +
 	"\x13EntityVersionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"=\n" +
@@ -3461,11 +3539,12 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x06closed\x18\a \x01(\tR\x06closed\x125\n" +
 	"\rclosed_reason\x18\b \x01(\x0e2\x10.parti.v1.ReasonR\fclosedReason\x12-\n" +
 	"\x06memory\x18\x14 \x01(\v2\x15.parti.v1.MemoryPieceR\x06memory\x12+\n" +
-	"\aprepare\x18\x15 \x03(\v2\x11.parti.v1.PrepareR\aprepare\"\x8f\x01\n" +
+	"\aprepare\x18\x15 \x03(\v2\x11.parti.v1.PrepareR\aprepare\"\xb6\x01\n" +
 	"\x05Lease\x12*\n" +
 	"\x11until_boottime_ms\x18\x01 \x01(\x04R\x0funtilBoottimeMs\x12.\n" +
 	"\x13written_boottime_ms\x18\x14 \x01(\x04R\x11writtenBoottimeMs\x12*\n" +
-	"\x11shared_calls_only\x18\x15 \x01(\bR\x0fsharedCallsOnly\"\xe2\x01\n" +
+	"\x11shared_calls_only\x18\x15 \x01(\bR\x0fsharedCallsOnly\x12%\n" +
+	"\x0ekeeps_suspects\x18\x16 \x01(\bR\rkeepsSuspects\"\xe2\x01\n" +
 	"\x06Assign\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1e\n" +
@@ -3533,7 +3612,7 @@ func file_parti_v1_app_proto_rawDescGZIP() []byte {
 }
 
 var file_parti_v1_app_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_parti_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_parti_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_parti_v1_app_proto_goTypes = []any{
 	(Phase)(0),                    // 0: parti.v1.Phase
 	(*ReportDatabaseRequest)(nil), // 1: parti.v1.ReportDatabaseRequest
@@ -3562,105 +3641,107 @@ var file_parti_v1_app_proto_goTypes = []any{
 	(*StreamAddressReply)(nil),    // 24: parti.v1.StreamAddressReply
 	(*Welcome)(nil),               // 25: parti.v1.Welcome
 	(*WorkerFrame)(nil),           // 26: parti.v1.WorkerFrame
-	(*HealthReport)(nil),          // 27: parti.v1.HealthReport
-	(*FeedCounts)(nil),            // 28: parti.v1.FeedCounts
-	(*EntityCounts)(nil),          // 29: parti.v1.EntityCounts
-	(*MemoryPiece)(nil),           // 30: parti.v1.MemoryPiece
-	(*Prepare)(nil),               // 31: parti.v1.Prepare
-	(*Busy)(nil),                  // 32: parti.v1.Busy
-	(*Load)(nil),                  // 33: parti.v1.Load
-	(*Hello)(nil),                 // 34: parti.v1.Hello
-	(*Started)(nil),               // 35: parti.v1.Started
-	(*Released)(nil),              // 36: parti.v1.Released
-	(*Results)(nil),               // 37: parti.v1.Results
-	(*SidecarFrame)(nil),          // 38: parti.v1.SidecarFrame
-	(*Lease)(nil),                 // 39: parti.v1.Lease
-	(*Assign)(nil),                // 40: parti.v1.Assign
-	(*Ancestor)(nil),              // 41: parti.v1.Ancestor
-	(*Revoke)(nil),                // 42: parti.v1.Revoke
-	(*Cancel)(nil),                // 43: parti.v1.Cancel
-	(*Deliver)(nil),               // 44: parti.v1.Deliver
-	nil,                           // 45: parti.v1.Headers.ValuesEntry
-	nil,                           // 46: parti.v1.TableEvent.MemberNamesEntry
-	nil,                           // 47: parti.v1.ListWorkersReply.WorkersEntry
-	nil,                           // 48: parti.v1.WorkerInfo.FailingItemsEntry
-	nil,                           // 49: parti.v1.FeedCounts.ConnectedEntry
-	nil,                           // 50: parti.v1.EntityCounts.DueFailingEntry
-	nil,                           // 51: parti.v1.EntityCounts.BlockedSendersEntry
-	nil,                           // 52: parti.v1.Hello.EntityVersionsEntry
-	(*ItemError)(nil),             // 53: parti.v1.ItemError
-	(Reason)(0),                   // 54: parti.v1.Reason
+	(*Crash)(nil),                 // 27: parti.v1.Crash
+	(*HealthReport)(nil),          // 28: parti.v1.HealthReport
+	(*FeedCounts)(nil),            // 29: parti.v1.FeedCounts
+	(*EntityCounts)(nil),          // 30: parti.v1.EntityCounts
+	(*MemoryPiece)(nil),           // 31: parti.v1.MemoryPiece
+	(*Prepare)(nil),               // 32: parti.v1.Prepare
+	(*Busy)(nil),                  // 33: parti.v1.Busy
+	(*Load)(nil),                  // 34: parti.v1.Load
+	(*Hello)(nil),                 // 35: parti.v1.Hello
+	(*Started)(nil),               // 36: parti.v1.Started
+	(*Released)(nil),              // 37: parti.v1.Released
+	(*Results)(nil),               // 38: parti.v1.Results
+	(*SidecarFrame)(nil),          // 39: parti.v1.SidecarFrame
+	(*Lease)(nil),                 // 40: parti.v1.Lease
+	(*Assign)(nil),                // 41: parti.v1.Assign
+	(*Ancestor)(nil),              // 42: parti.v1.Ancestor
+	(*Revoke)(nil),                // 43: parti.v1.Revoke
+	(*Cancel)(nil),                // 44: parti.v1.Cancel
+	(*Deliver)(nil),               // 45: parti.v1.Deliver
+	nil,                           // 46: parti.v1.Headers.ValuesEntry
+	nil,                           // 47: parti.v1.TableEvent.MemberNamesEntry
+	nil,                           // 48: parti.v1.ListWorkersReply.WorkersEntry
+	nil,                           // 49: parti.v1.WorkerInfo.FailingItemsEntry
+	nil,                           // 50: parti.v1.FeedCounts.ConnectedEntry
+	nil,                           // 51: parti.v1.EntityCounts.DueFailingEntry
+	nil,                           // 52: parti.v1.EntityCounts.BlockedSendersEntry
+	nil,                           // 53: parti.v1.Hello.EntityVersionsEntry
+	(*ItemError)(nil),             // 54: parti.v1.ItemError
+	(Reason)(0),                   // 55: parti.v1.Reason
 }
 var file_parti_v1_app_proto_depIdxs = []int32{
 	5,  // 0: parti.v1.ReportItemsRequest.failing:type_name -> parti.v1.FailingItems
-	45, // 1: parti.v1.Headers.values:type_name -> parti.v1.Headers.ValuesEntry
+	46, // 1: parti.v1.Headers.values:type_name -> parti.v1.Headers.ValuesEntry
 	6,  // 2: parti.v1.SendRequest.headers:type_name -> parti.v1.Headers
 	10, // 3: parti.v1.SendFrame.streams:type_name -> parti.v1.Streams
-	53, // 4: parti.v1.ResultFrame.errors:type_name -> parti.v1.ItemError
+	54, // 4: parti.v1.ResultFrame.errors:type_name -> parti.v1.ItemError
 	25, // 5: parti.v1.ResultFrame.welcome:type_name -> parti.v1.Welcome
 	11, // 6: parti.v1.ResultFrame.chunks:type_name -> parti.v1.Chunks
 	16, // 7: parti.v1.LocateReply.partition:type_name -> parti.v1.PartitionState
 	0,  // 8: parti.v1.PartitionState.phase:type_name -> parti.v1.Phase
 	16, // 9: parti.v1.TableEvent.changed:type_name -> parti.v1.PartitionState
-	46, // 10: parti.v1.TableEvent.member_names:type_name -> parti.v1.TableEvent.MemberNamesEntry
-	47, // 11: parti.v1.ListWorkersReply.workers:type_name -> parti.v1.ListWorkersReply.WorkersEntry
+	47, // 10: parti.v1.TableEvent.member_names:type_name -> parti.v1.TableEvent.MemberNamesEntry
+	48, // 11: parti.v1.ListWorkersReply.workers:type_name -> parti.v1.ListWorkersReply.WorkersEntry
 	22, // 12: parti.v1.WorkerInfo.item_sets:type_name -> parti.v1.ItemSets
-	48, // 13: parti.v1.WorkerInfo.failing_items:type_name -> parti.v1.WorkerInfo.FailingItemsEntry
-	34, // 14: parti.v1.WorkerFrame.hello:type_name -> parti.v1.Hello
-	35, // 15: parti.v1.WorkerFrame.started:type_name -> parti.v1.Started
-	37, // 16: parti.v1.WorkerFrame.results:type_name -> parti.v1.Results
-	36, // 17: parti.v1.WorkerFrame.released:type_name -> parti.v1.Released
-	32, // 18: parti.v1.WorkerFrame.busy:type_name -> parti.v1.Busy
-	33, // 19: parti.v1.WorkerFrame.load:type_name -> parti.v1.Load
-	30, // 20: parti.v1.WorkerFrame.memory:type_name -> parti.v1.MemoryPiece
-	29, // 21: parti.v1.WorkerFrame.entity_counts:type_name -> parti.v1.EntityCounts
-	28, // 22: parti.v1.WorkerFrame.feed_counts:type_name -> parti.v1.FeedCounts
-	27, // 23: parti.v1.WorkerFrame.health:type_name -> parti.v1.HealthReport
-	49, // 24: parti.v1.FeedCounts.connected:type_name -> parti.v1.FeedCounts.ConnectedEntry
-	50, // 25: parti.v1.EntityCounts.due_failing:type_name -> parti.v1.EntityCounts.DueFailingEntry
-	51, // 26: parti.v1.EntityCounts.blocked_senders:type_name -> parti.v1.EntityCounts.BlockedSendersEntry
-	22, // 27: parti.v1.Hello.item_sets:type_name -> parti.v1.ItemSets
-	52, // 28: parti.v1.Hello.entity_versions:type_name -> parti.v1.Hello.EntityVersionsEntry
-	53, // 29: parti.v1.Results.errors:type_name -> parti.v1.ItemError
-	11, // 30: parti.v1.Results.chunks:type_name -> parti.v1.Chunks
-	25, // 31: parti.v1.SidecarFrame.welcome:type_name -> parti.v1.Welcome
-	39, // 32: parti.v1.SidecarFrame.lease:type_name -> parti.v1.Lease
-	40, // 33: parti.v1.SidecarFrame.assign:type_name -> parti.v1.Assign
-	44, // 34: parti.v1.SidecarFrame.deliver:type_name -> parti.v1.Deliver
-	43, // 35: parti.v1.SidecarFrame.cancel:type_name -> parti.v1.Cancel
-	42, // 36: parti.v1.SidecarFrame.revoke:type_name -> parti.v1.Revoke
-	54, // 37: parti.v1.SidecarFrame.closed_reason:type_name -> parti.v1.Reason
-	30, // 38: parti.v1.SidecarFrame.memory:type_name -> parti.v1.MemoryPiece
-	31, // 39: parti.v1.SidecarFrame.prepare:type_name -> parti.v1.Prepare
-	41, // 40: parti.v1.Assign.ancestors:type_name -> parti.v1.Ancestor
-	10, // 41: parti.v1.Deliver.streams:type_name -> parti.v1.Streams
-	21, // 42: parti.v1.ListWorkersReply.WorkersEntry.value:type_name -> parti.v1.WorkerInfo
-	5,  // 43: parti.v1.WorkerInfo.FailingItemsEntry.value:type_name -> parti.v1.FailingItems
-	7,  // 44: parti.v1.Router.Send:input_type -> parti.v1.SendRequest
-	7,  // 45: parti.v1.Router.Stream:input_type -> parti.v1.SendRequest
-	12, // 46: parti.v1.Router.SendStream:input_type -> parti.v1.SendFrame
-	14, // 47: parti.v1.Router.Locate:input_type -> parti.v1.LocateRequest
-	17, // 48: parti.v1.Router.WatchTable:input_type -> parti.v1.WatchTableRequest
-	23, // 49: parti.v1.Router.StreamAddress:input_type -> parti.v1.StreamAddressRequest
-	19, // 50: parti.v1.Router.ListWorkers:input_type -> parti.v1.ListWorkersRequest
-	26, // 51: parti.v1.Worker.Attach:input_type -> parti.v1.WorkerFrame
-	1,  // 52: parti.v1.Worker.ReportDatabase:input_type -> parti.v1.ReportDatabaseRequest
-	3,  // 53: parti.v1.Worker.ReportItems:input_type -> parti.v1.ReportItemsRequest
-	8,  // 54: parti.v1.Router.Send:output_type -> parti.v1.SendReply
-	9,  // 55: parti.v1.Router.Stream:output_type -> parti.v1.Chunk
-	13, // 56: parti.v1.Router.SendStream:output_type -> parti.v1.ResultFrame
-	15, // 57: parti.v1.Router.Locate:output_type -> parti.v1.LocateReply
-	18, // 58: parti.v1.Router.WatchTable:output_type -> parti.v1.TableEvent
-	24, // 59: parti.v1.Router.StreamAddress:output_type -> parti.v1.StreamAddressReply
-	20, // 60: parti.v1.Router.ListWorkers:output_type -> parti.v1.ListWorkersReply
-	38, // 61: parti.v1.Worker.Attach:output_type -> parti.v1.SidecarFrame
-	2,  // 62: parti.v1.Worker.ReportDatabase:output_type -> parti.v1.ReportDatabaseReply
-	4,  // 63: parti.v1.Worker.ReportItems:output_type -> parti.v1.ReportItemsReply
-	54, // [54:64] is the sub-list for method output_type
-	44, // [44:54] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	49, // 13: parti.v1.WorkerInfo.failing_items:type_name -> parti.v1.WorkerInfo.FailingItemsEntry
+	35, // 14: parti.v1.WorkerFrame.hello:type_name -> parti.v1.Hello
+	36, // 15: parti.v1.WorkerFrame.started:type_name -> parti.v1.Started
+	38, // 16: parti.v1.WorkerFrame.results:type_name -> parti.v1.Results
+	37, // 17: parti.v1.WorkerFrame.released:type_name -> parti.v1.Released
+	33, // 18: parti.v1.WorkerFrame.busy:type_name -> parti.v1.Busy
+	34, // 19: parti.v1.WorkerFrame.load:type_name -> parti.v1.Load
+	31, // 20: parti.v1.WorkerFrame.memory:type_name -> parti.v1.MemoryPiece
+	30, // 21: parti.v1.WorkerFrame.entity_counts:type_name -> parti.v1.EntityCounts
+	29, // 22: parti.v1.WorkerFrame.feed_counts:type_name -> parti.v1.FeedCounts
+	28, // 23: parti.v1.WorkerFrame.health:type_name -> parti.v1.HealthReport
+	27, // 24: parti.v1.WorkerFrame.crash:type_name -> parti.v1.Crash
+	50, // 25: parti.v1.FeedCounts.connected:type_name -> parti.v1.FeedCounts.ConnectedEntry
+	51, // 26: parti.v1.EntityCounts.due_failing:type_name -> parti.v1.EntityCounts.DueFailingEntry
+	52, // 27: parti.v1.EntityCounts.blocked_senders:type_name -> parti.v1.EntityCounts.BlockedSendersEntry
+	22, // 28: parti.v1.Hello.item_sets:type_name -> parti.v1.ItemSets
+	53, // 29: parti.v1.Hello.entity_versions:type_name -> parti.v1.Hello.EntityVersionsEntry
+	54, // 30: parti.v1.Results.errors:type_name -> parti.v1.ItemError
+	11, // 31: parti.v1.Results.chunks:type_name -> parti.v1.Chunks
+	25, // 32: parti.v1.SidecarFrame.welcome:type_name -> parti.v1.Welcome
+	40, // 33: parti.v1.SidecarFrame.lease:type_name -> parti.v1.Lease
+	41, // 34: parti.v1.SidecarFrame.assign:type_name -> parti.v1.Assign
+	45, // 35: parti.v1.SidecarFrame.deliver:type_name -> parti.v1.Deliver
+	44, // 36: parti.v1.SidecarFrame.cancel:type_name -> parti.v1.Cancel
+	43, // 37: parti.v1.SidecarFrame.revoke:type_name -> parti.v1.Revoke
+	55, // 38: parti.v1.SidecarFrame.closed_reason:type_name -> parti.v1.Reason
+	31, // 39: parti.v1.SidecarFrame.memory:type_name -> parti.v1.MemoryPiece
+	32, // 40: parti.v1.SidecarFrame.prepare:type_name -> parti.v1.Prepare
+	42, // 41: parti.v1.Assign.ancestors:type_name -> parti.v1.Ancestor
+	10, // 42: parti.v1.Deliver.streams:type_name -> parti.v1.Streams
+	21, // 43: parti.v1.ListWorkersReply.WorkersEntry.value:type_name -> parti.v1.WorkerInfo
+	5,  // 44: parti.v1.WorkerInfo.FailingItemsEntry.value:type_name -> parti.v1.FailingItems
+	7,  // 45: parti.v1.Router.Send:input_type -> parti.v1.SendRequest
+	7,  // 46: parti.v1.Router.Stream:input_type -> parti.v1.SendRequest
+	12, // 47: parti.v1.Router.SendStream:input_type -> parti.v1.SendFrame
+	14, // 48: parti.v1.Router.Locate:input_type -> parti.v1.LocateRequest
+	17, // 49: parti.v1.Router.WatchTable:input_type -> parti.v1.WatchTableRequest
+	23, // 50: parti.v1.Router.StreamAddress:input_type -> parti.v1.StreamAddressRequest
+	19, // 51: parti.v1.Router.ListWorkers:input_type -> parti.v1.ListWorkersRequest
+	26, // 52: parti.v1.Worker.Attach:input_type -> parti.v1.WorkerFrame
+	1,  // 53: parti.v1.Worker.ReportDatabase:input_type -> parti.v1.ReportDatabaseRequest
+	3,  // 54: parti.v1.Worker.ReportItems:input_type -> parti.v1.ReportItemsRequest
+	8,  // 55: parti.v1.Router.Send:output_type -> parti.v1.SendReply
+	9,  // 56: parti.v1.Router.Stream:output_type -> parti.v1.Chunk
+	13, // 57: parti.v1.Router.SendStream:output_type -> parti.v1.ResultFrame
+	15, // 58: parti.v1.Router.Locate:output_type -> parti.v1.LocateReply
+	18, // 59: parti.v1.Router.WatchTable:output_type -> parti.v1.TableEvent
+	24, // 60: parti.v1.Router.StreamAddress:output_type -> parti.v1.StreamAddressReply
+	20, // 61: parti.v1.Router.ListWorkers:output_type -> parti.v1.ListWorkersReply
+	39, // 62: parti.v1.Worker.Attach:output_type -> parti.v1.SidecarFrame
+	2,  // 63: parti.v1.Worker.ReportDatabase:output_type -> parti.v1.ReportDatabaseReply
+	4,  // 64: parti.v1.Worker.ReportItems:output_type -> parti.v1.ReportItemsReply
+	55, // [55:65] is the sub-list for method output_type
+	45, // [45:55] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_parti_v1_app_proto_init() }
@@ -3677,7 +3758,7 @@ func file_parti_v1_app_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_parti_v1_app_proto_rawDesc), len(file_parti_v1_app_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   52,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

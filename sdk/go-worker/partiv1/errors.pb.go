@@ -45,7 +45,7 @@ const (
 	Reason_REASON_NOT_OWNER        Reason = 20 // the member asked is not the owner at its table index
 	Reason_REASON_STALE_EPOCH      Reason = 21 // the message names an epoch that is over
 	Reason_REASON_LEASE_EXPIRED    Reason = 22 // the owner cannot prove that it still is the owner
-	Reason_REASON_NO_WORKER        Reason = 23 // the owner has no application attached
+	Reason_REASON_NO_WORKER        Reason = 23 // the owner has no application attached; for a caller, the partition is confined
 	Reason_REASON_PARKING_FULL     Reason = 24 // the partition is between owners and its parking queue is full
 	Reason_REASON_OVERLOADED       Reason = 25 // a named limit of messages or bytes in flight is reached
 	Reason_REASON_NO_LEADER        Reason = 26 // no leader known
@@ -245,7 +245,9 @@ type ErrorDetail struct {
 	WorkerRefuses bool `protobuf:"varint,14,opt,name=worker_refuses,json=workerRefuses,proto3" json:"worker_refuses,omitempty"`
 	// With an owner's LEASE_EXPIRED: it will not give this answer to an older message of the same
 	// stream and partition, so the origin may retry while those are still running.
-	InOrder       bool `protobuf:"varint,15,opt,name=in_order,json=inOrder,proto3" json:"in_order,omitempty"`
+	InOrder bool `protobuf:"varint,15,opt,name=in_order,json=inOrder,proto3" json:"in_order,omitempty"`
+	// With NO_WORKER: the partition has repeatedly killed its worker, so the message did not wait.
+	Confined      bool `protobuf:"varint,16,opt,name=confined,proto3" json:"confined,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -385,6 +387,13 @@ func (x *ErrorDetail) GetInOrder() bool {
 	return false
 }
 
+func (x *ErrorDetail) GetConfined() bool {
+	if x != nil {
+		return x.Confined
+	}
+	return false
+}
+
 // An item of a frame that did not succeed; items that are not listed did.
 type ItemError struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -442,7 +451,7 @@ var File_parti_v1_errors_proto protoreflect.FileDescriptor
 
 const file_parti_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x15parti/v1/errors.proto\x12\bparti.v1\"\x9a\x04\n" +
+	"\x15parti/v1/errors.proto\x12\bparti.v1\"\xb6\x04\n" +
 	"\vErrorDetail\x12(\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x10.parti.v1.ReasonR\x06reason\x12.\n" +
 	"\bexecuted\x18\x02 \x01(\x0e2\x12.parti.v1.ExecutedR\bexecuted\x12$\n" +
@@ -463,7 +472,8 @@ const file_parti_v1_errors_proto_rawDesc = "" +
 	"\bindirect\x18\f \x01(\bR\bindirect\x12-\n" +
 	"\x12duplicate_identity\x18\r \x01(\bR\x11duplicateIdentity\x12%\n" +
 	"\x0eworker_refuses\x18\x0e \x01(\bR\rworkerRefuses\x12\x19\n" +
-	"\bin_order\x18\x0f \x01(\bR\ainOrder\"V\n" +
+	"\bin_order\x18\x0f \x01(\bR\ainOrder\x12\x1a\n" +
+	"\bconfined\x18\x10 \x01(\bR\bconfined\"V\n" +
 	"\tItemError\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\rR\bposition\x12-\n" +
 	"\x06detail\x18\x02 \x01(\v2\x15.parti.v1.ErrorDetailR\x06detail*\x95\x06\n" +

@@ -277,6 +277,7 @@ class Delivery(OwnerEnd):
         elif is_clean or self._reader.status >= ERROR_STATUS_MIN:
             ending = self._reader.feed_eof()  # a server that refuses an upload ends with a reset
         if ending is None:
+            self.report_break(self._owner.context)
             self.cut("server_lost", "WORKER_LOST")
         else:
             self._link.send(self._stream, frames.END, 0, ending)

@@ -6,8 +6,9 @@ from typing import Protocol
 from xxhash import xxh3_64_intdigest
 
 from parti_gateway.context import Context, Counts
+from parti_gateway.control import BrokeOff
 from parti_gateway.http.refusals import RefusalError
-from parti_gateway.limits import REPORTED_KEYS_MAX
+from parti_gateway.limits import REPORT_MS, REPORTED_KEYS_MAX
 from parti_gateway.links import frames
 from parti_gateway.links.link import Link
 from parti_gateway.meter import Meter
@@ -50,6 +51,13 @@ class OwnerEnd(ABC):
             if len(counts.failing_key_hashes) < REPORTED_KEYS_MAX:
                 key_hash = xxh3_64_intdigest(self.key) if self.key else self.held.partition
                 counts.failing_key_hashes.add(key_hash)
+
+    def report_break(self, context: Context) -> None:
+        """Tell the sidecar that the server has broken this stream off, unless it knows already."""
+        held, now_ms = self.held, context.now_ms()
+        if held is not None and now_ms >= held.reports_break_ms:
+            held.reports_break_ms = now_ms + REPORT_MS
+            context.notify(BrokeOff(held.partition))
 
     def count_delivery(self, meter: Meter) -> None:
         """Count a request that the server gets now, unless it is an eviction or a preflight."""

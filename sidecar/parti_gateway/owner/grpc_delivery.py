@@ -266,6 +266,8 @@ class GrpcDelivery(OwnerEnd):
             self.refuse()
         elif self.is_open:
             self._context.counts.cuts[reason] += 1
+            if for_client == "WORKER_LOST":
+                self.report_break(self._context)
             text = _CAUSES.get(reason, f"the owner has ended the call: {reason}")
             self._link.send(self._link_stream, frames.RESET, 0, f"{for_client} {text}".encode())
             self._close(for_client)

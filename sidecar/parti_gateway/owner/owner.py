@@ -6,9 +6,9 @@ from typing import Final
 
 from parti_common.logs import event
 from parti_gateway.context import Context
-from parti_gateway.control import Busy, Revoke
+from parti_gateway.control import Busy, Confined, Revoke, Start
 from parti_gateway.deadlines import Deadlines
-from parti_gateway.http.refusals import RefusalError
+from parti_gateway.http.refusals import RefusalError, unavailable
 from parti_gateway.http.routing import Hooks
 from parti_gateway.limits import LINGER_MS, LONG_RESPONSE_MS
 from parti_gateway.links import frames
@@ -41,6 +41,7 @@ class Owner:
         self.lingering: Deadlines[OwnerEnd] = Deadlines(LINGER_MS, lambda d: d.cut("close_timeout"))
         self.evictions = Evictions(context, local)
         self.streams = 0
+        self.confined: dict[int, str] = {}  # as in `control.Confined`
         self._read_orders = read_orders
         self._evicts = bool(context.settings.evict_path)
         self._hooks = Hooks(context.settings.evict_path, context.settings.partitions_path)
@@ -64,7 +65,9 @@ class Owner:
             if self._has_lease():
                 held = self.gate.admitting(request.partition, request.epoch)
             if held is None:
-                send_refusal(link, request.stream)
+                error = self.confined.get(request.partition)
+                final = None if error is None else unavailable("NO_WORKER", error)
+                send_refusal(link, request.stream, final)
                 return
         delivery: Delivery | GrpcDelivery
         if request.call is None:
@@ -132,6 +135,15 @@ class Owner:
         if (now_ms := self.context.now_ms()) >= self._warns_at_ms:
             self._warns_at_ms = now_ms + WARN_AGAIN_MS
             event(_log, "the server's response is invalid", level=logging.WARNING, why=why)
+
+    def follow(self, order: Start | Revoke | Confined) -> None:
+        """Carry out an order about this member's partitions."""
+        if isinstance(order, Start):
+            self.gate.start(order.partition, order.epoch)
+        elif isinstance(order, Revoke):
+            self.revoke(order)
+        else:
+            self.confined = order.errors
 
     def revoke(self, order: Revoke) -> None:
         """Stop admitting under an epoch, and begin to close its streams."""

@@ -296,7 +296,10 @@ class Coordinator:
             self._follow_owned(partition, now_ms)
 
     def _follow_announcement(self, partition: PartitionId, now_ms: int) -> None:
-        self.announcements.follow(partition, self._members.of, self._members.receivers, now_ms)
+        members, target = self._members, self._table.target[partition]
+        # A partition whose preparation has killed its target's worker must not try the next one.
+        takers = {target} if members.keeps_suspect(target, partition) else members.receivers
+        self.announcements.follow(partition, members.of, takers, now_ms)
         self._urgent_stale |= partition in self.announcements.obsolete
 
     def _follow_owned(self, partition: PartitionId, now_ms: int) -> None:
@@ -442,6 +445,8 @@ class Coordinator:
         cause = table.history[partition][-1].cause if revoking else Cause.WORKER_REPLACED
         cause = table.announced.get(partition, cause)
         if cause is Cause.SPLIT and may_split(self._members.of.get(successor)):
+            return self._grant(partition, successor, cause)
+        if self._members.keeps_suspect(successor, partition):
             return self._grant(partition, successor, cause)
         if successor in self._members.receivers:
             next_successor = self.failing_everywhere.successor(

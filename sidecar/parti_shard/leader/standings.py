@@ -76,6 +76,11 @@ class Standings:
         before, self.reasons = self.reasons, {m: reason for m, (_, reason) in judged.items()}
         return {m: reason for m, reason in self.reasons.items() if before.get(m) != reason}
 
+    def keeps_suspect(self, member: MemberId, partition: PartitionId) -> bool:
+        """Return whether a member must get a partition, because that may have killed its worker."""
+        has_suspects = member in self.of and self.of[member].has_suspects
+        return has_suspects and partition in self.reports[member].suspects
+
     def check_invariants(self) -> None:
         """Assert that the standings follow from the reports. Valid if none awaits `reevaluate`."""
         failed_by_member = {member: report.not_taken for member, report in self.reports.items()}
@@ -92,7 +97,7 @@ class Standings:
         report, intent = self.reports.get(member), self._table.members[member].intent
         if intent is Intent.DRAIN or (report is not None and report.draining):
             return False
-        is_out = judged[member][0] in (Standing.KEEPS, Standing.SHEDS)
+        is_out = judged[member][0] in (Standing.KEEPS, Standing.SHEDS, Standing.AWAITS_WORKER)
         return member in self.crashed or (is_out and member in self._table.owner)
 
     def judge_all(self) -> Judged:
@@ -107,4 +112,5 @@ class Standings:
 
 def _standing_fields(report: Report) -> tuple[object, ...]:
     """Return the fields of a member's report that affect placement."""
-    return report.session, report.worker_ready, report.draining, report.deaf, report.not_taken
+    partitions = report.not_taken, report.suspects.keys()
+    return report.session, report.worker_ready, report.draining, report.deaf, partitions

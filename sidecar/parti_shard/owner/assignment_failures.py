@@ -3,14 +3,7 @@
 A partition that fails repeatedly is reported in every renewal, so that the leader moves it. Only
 this member remembers that, so the report continues until the worker starts a reported partition,
 another process attaches, or `failure_retention_ms` passes.
-
-An application may also crash while loading a partition. If it always restarts within the grace
-period, the member never lacks a worker, so these failures are counted across processes. That
-includes a process that exits before reaching the failure threshold: when an HTTP worker dies, its
-request fails first.
 """
-
-from collections.abc import Iterable
 
 import msgspec
 
@@ -19,7 +12,6 @@ from parti_shard.limits import RouterLimits
 
 REPORTED_MAX = 4_096  # The most failed partitions that one lease renewal reports to the leader.
 ERROR_CHARACTERS_MAX = 1_000
-LOST_WHILE_LOADING = "the worker exited or froze while it loaded the partition"
 
 
 class AssignmentFailure(msgspec.Struct, frozen=True):
@@ -31,25 +23,20 @@ class AssignmentFailure(msgspec.Struct, frozen=True):
 
 
 class AssignmentFailures:
-    """Counts failed starts per partition, including workers that crash while loading it."""
+    """Counts the attached worker's failed starts per partition."""
 
     def __init__(self, limits: RouterLimits) -> None:
         self._limits = limits
-        self._known: dict[
-            PartitionId, AssignmentFailure
-        ] = {}  # ordered by the time of the last failure
-        # For each partition, how many workers in a row were lost while loading it.
-        self._deaths: dict[PartitionId, int] = {}
-        # For each partition, how often in a row the newest worker failed to start it.
-        self._failures: dict[PartitionId, int] = {}
+        # Ordered by the time of the last failure.
+        self._known: dict[PartitionId, AssignmentFailure] = {}
 
-    def not_taken(self, partition: PartitionId, error: str, now_ms: int) -> None:
-        """Record that the worker released the partition without starting it."""
-        self._failures[partition] = self._failures.get(partition, 0) + 1
+    def not_taken(self, partition: PartitionId, error: str, now_ms: int) -> bool:
+        """Record that the worker released a partition unstarted; return if that is reported."""
         before = self._known.pop(partition, None)
         failures = 1 if before is None else before.failures + 1
         until_ms = now_ms + self._limits.failure_retention_ms
         self._known[partition] = AssignmentFailure(failures, error[:ERROR_CHARACTERS_MAX], until_ms)
+        return failures >= self._limits.failures_before_moving
 
     def taken(self, partition: PartitionId) -> None:
         """Clear the partition's failures: the worker has started it.
@@ -59,28 +46,11 @@ class AssignmentFailures:
         """
         failure = self._known.pop(partition, None)
         if failure is not None and failure.failures >= self._limits.failures_before_moving:
-            known = self._known.items()
-            self._known = {each: kept for each, kept in known if kept.error == LOST_WHILE_LOADING}
-        self._deaths.pop(partition, None)
-        self._failures.pop(partition, None)
+            self.clear()
 
-    def worker_lost(self, loading: Iterable[PartitionId]) -> None:
-        """Count a crash for each partition that was loading or just failed; reset the others."""
-        enough = self._limits.failures_before_moving
-        lost = [*loading, *(each for each, count in self._failures.items() if count < enough)]
-        self._deaths = {partition: self._deaths.get(partition, 0) + 1 for partition in lost}
-
-    def worker_attached(self, now_ms: int, *, restarted: bool) -> None:
-        """Reset the failures for a new worker, except for partitions that cause a crash loop."""
-        if not restarted:
-            self._deaths.clear()
-        self._failures.clear()
-        until_ms = now_ms + self._limits.failure_retention_ms
-        self._known = {
-            partition: AssignmentFailure(deaths, LOST_WHILE_LOADING, until_ms)
-            for partition, deaths in self._deaths.items()
-            if deaths >= self._limits.failures_before_moving
-        }
+    def clear(self) -> None:
+        """Forget all failures, as for a new worker."""
+        self._known.clear()
 
     def forget(self, now_ms: int) -> None:
         """Drop expired records, so that those partitions may be tried here again."""

@@ -20,9 +20,10 @@ class Liveness(Enum):
 
 
 class Departure(msgspec.Struct, frozen=True, kw_only=True):
-    """The end of one worker's attachment. Only `liveness` affects ownership."""
+    """The end of one worker's attachment. Only `liveness` and `declined` affect ownership."""
 
     liveness: Liveness = Liveness.STOPPED
+    declined: bool = False  # it is alive and has declared itself unhealthy, so nothing is suspect
     reason: str = ""  # for the log and the status
     is_lost: bool = False  # it went away unexpectedly, which is reported as a problem
     loading: Loading = Loading()  # the loads that may have caused a loss

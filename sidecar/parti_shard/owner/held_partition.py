@@ -69,6 +69,7 @@ class HeldPartition:
         "ready",
         "revoke_by_ms",
         "stage",
+        "started_ms",
         "succeeded_ms",
     )
 
@@ -90,6 +91,7 @@ class HeldPartition:
         self.backoff_ms = 0  # the last backoff after a failed start; 0 after a successful one
         self.backoff_until_ms = 0
         self.load = 0  # The number of messages admitted since the last load report.
+        self.started_ms = 0  # when a worker last started it
         self.succeeded_ms = 0  # when the worker last answered a call of this epoch without an error
 
     def begin(self, epoch: Epoch) -> None:

@@ -22,10 +22,18 @@ class Standing(IntEnum):
     CORDONED = 2
     KEEPS = 3  # The member keeps its partitions and receives no more.
     SHEDS = 4  # The member's partitions are moved away.
+    # The member has suspects. It receives partitions only if not even a cordoned member can.
+    LAST_RESORT = 5
+    # The member has suspects and no worker. It releases its other partitions by itself.
+    AWAITS_WORKER = 6
 
     @property
     def keeps(self) -> bool:
-        return self in (Standing.UNHEARD, Standing.CORDONED, Standing.KEEPS)
+        return self not in (Standing.RECEIVES, Standing.SHEDS)
+
+    @property
+    def has_suspects(self) -> bool:
+        return self in (Standing.LAST_RESORT, Standing.AWAITS_WORKER)
 
 
 class Report(msgspec.Struct, frozen=True):
@@ -60,13 +68,19 @@ def judge(record: MemberRecord, report: Report | None, *, stopped: bool) -> tupl
         return Standing.SHEDS, "only routes"
     if report is None or report.session != record.session:
         return Standing.UNHEARD, "has not reported to this leader yet"
+    return _judge_report(report, is_cordoned=record.intent is Intent.CORDON)
+
+
+def _judge_report(report: Report, *, is_cordoned: bool) -> tuple[Standing, str]:
     if report.draining:
         return Standing.SHEDS, "is shutting down"
     if not report.worker_ready:
-        return Standing.SHEDS, "has no worker"
+        return Standing.AWAITS_WORKER if report.suspects else Standing.SHEDS, "has no worker"
     if report.deaf:
         return Standing.KEEPS, "gets no lease: answers do not reach it, or its table lags behind"
-    if record.intent is Intent.CORDON:
+    if report.suspects:
+        return Standing.LAST_RESORT, "keeps partitions that may have killed its worker"
+    if is_cordoned:
         return Standing.CORDONED, "is cordoned"
     return Standing.RECEIVES, "may own partitions"
 
@@ -75,17 +89,21 @@ def receivers(standings: Mapping[MemberId, Standing]) -> frozenset[MemberId]:
     """Return the members that may be granted partitions.
 
     An unowned partition is worse than an ignored cordon, so cordoned members qualify if no other
-    does. They do not while any member has yet to report, because that member may qualify.
+    does. They do not while any member has yet to report, because that member may qualify. Members
+    with suspects come last.
     """
     found = frozenset(m for m, standing in standings.items() if standing is Standing.RECEIVES)
     if found or Standing.UNHEARD in standings.values():
         return found
-    return frozenset(m for m, standing in standings.items() if standing is Standing.CORDONED)
+    fallback = (
+        Standing.CORDONED if Standing.CORDONED in standings.values() else Standing.LAST_RESORT
+    )
+    return frozenset(m for m, standing in standings.items() if standing is fallback)
 
 
 def is_last_to_serve(member: MemberId, standings: Mapping[MemberId, Standing]) -> bool:
     """Return whether the member may be able to own partitions, while no other is known to be."""
-    able = (Standing.RECEIVES, Standing.CORDONED)
+    able = (Standing.RECEIVES, Standing.CORDONED, Standing.LAST_RESORT)
     has_successor = any(each in able for other, each in standings.items() if other != member)
     return standings.get(member) in (*able, Standing.UNHEARD) and not has_successor
 

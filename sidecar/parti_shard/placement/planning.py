@@ -73,8 +73,9 @@ def make_plan(table: Table, given: PlanInputs) -> Plan:
 
 
 def may_split(standing: Standing | None) -> bool:
-    """Return whether an owner may split its partitions. A cordoned one may: it gains no keys."""
-    return standing in (Standing.RECEIVES, Standing.CORDONED)
+    """Return whether an owner may split its partitions, by which it gains no keys."""
+    has_suspects = standing is not None and standing.has_suspects
+    return has_suspects or standing in (Standing.RECEIVES, Standing.CORDONED)
 
 
 def _splits(table: Table, given: PlanInputs, moving: set[PartitionId]) -> list[PlannedMove]:

@@ -11,7 +11,7 @@ from parti_shard.ids import PartitionId
 
 
 class Activity(IntEnum):
-    """What the worker was doing with a partition when it was lost."""
+    """What a lost worker was doing with a partition; the likeliest cause comes first."""
 
     LOADING = 1
     PREPARING = 2  # for a warm move

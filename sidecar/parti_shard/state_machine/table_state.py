@@ -108,6 +108,10 @@ class TableState:
         """Count the partitions without an owner, except those that a split has yet to create."""
         return self.phase.count(Phase.FREE) - len(self.splits.unborn)
 
+    def last_cause(self, partition: PartitionId) -> Cause:
+        """Return why a partition that has had an owner last changed."""
+        return self.history[partition][-1].cause
+
     def last_owner(self, partition: PartitionId) -> MemberId:
         """Return the owner, or the last owner of a FREE partition; 0 if it never had one."""
         history = self.history[partition]

@@ -81,7 +81,8 @@ class Attachment:
             unsubscribe()
             sidecar.remove_writer(destination_of(WORKER, self._worker))
             is_expected = not self._detach_reason or self._member.draining or self._server.declines
-            departure = Departure(reason=self._detach_reason or "stopping", is_lost=not is_expected)
+            reason = self._detach_reason or "stopping"
+            departure = Departure(declined=is_expected, reason=reason, is_lost=not is_expected)
             router.detach_worker(self._worker, sidecar.now_ms(), departure)
             sidecar.worker_history.left(self._worker, url, departure)
             sidecar.settle()
@@ -92,6 +93,9 @@ class Attachment:
             self._epochs.closed(notice, self._sidecar.now_ms())
         elif isinstance(notice, control.ServerGone):
             self._detach_reason = self._detach_reason or "it refuses connections"
+        elif isinstance(notice, control.BrokeOff):
+            now_ms = self._sidecar.now_ms()
+            self._member.router.worker_broke_off(self._worker, [notice.partition], now_ms)
         elif isinstance(notice, control.Busy):
             self._to_router(WorkerInput(busy=notice.partitions))
         elif isinstance(notice, control.Report):
@@ -131,6 +135,8 @@ class Attachment:
 
     def _step(self, group: asyncio.TaskGroup) -> None:
         epochs, router, now_ms = self._epochs, self._member.router, self._sidecar.now_ms()
+        if self._detach_reason and not self._server.declines:
+            router.worker_crashed(self._worker, now_ms)
         while (output := router.take_worker(self._worker, now_ms)) is not None:
             self._follow(output, now_ms)
         if self._detach_reason:
@@ -199,9 +205,11 @@ class Attachment:
         splits = self._member.table.splits
         requests = EpochRequests(self._server.endpoint, owned.partition, owned.epoch, splits)
         request = requests.notice(method, config.gateway_partitions_path, config.worker_timeout_ms)
-        error = await self._server.call_hook(
+        error, is_gone = await self._server.call_hook(
             request, lambda: owned.stage is not Stage.OVER and self._has_lease()
         )
+        if is_gone:  # before the failures of further hooks move a partition that has killed it
+            self._detach_reason = self._detach_reason or "it refuses connections"
         del self._hooks[owned]
         self._epochs.hook_ended(owned, error and reported_text(f"{method}: {error}"))
         self._woken.set()

@@ -56,10 +56,10 @@ class LocalServer:
                 self.declines = answer.error is None
                 return f"{failures} health checks failed: {answer.text}"
 
-    async def call_hook(self, request: bytes, has_lease: Callable[[], bool]) -> str:
+    async def call_hook(self, request: bytes, has_lease: Callable[[], bool]) -> tuple[str, bool]:
         """Send a PUT or DELETE under a live lease, repeating it while the server is busy.
 
-        Return the error, or "" on success.
+        Return the error, or "" on success, and whether the server has refused the connection.
         """
         timeout_s = self._config.worker_timeout_ms / 1000
         error = f"no answer in {timeout_s:g} s"
@@ -73,7 +73,7 @@ class LocalServer:
                     verdict = verdict_of(response.status)
                     error = "" if verdict is Verdict.OK else response.text
                     if verdict is not Verdict.BUSY:
-                        break
+                        return error, isinstance(response.error, NOT_LISTENING)
                     pause_s = backoff.next_s(HOOK_RETRIES)
                 await asyncio.sleep(min(pause_s, deadline - now_s()))
-        return error
+        return error, False

@@ -30,6 +30,7 @@ from parti_sidecar.peer_api.handshake import LocalPeer
 from parti_sidecar.running.sidecar import RunningSidecar
 
 POLL_S: Final = 0.05
+CONFINED_POLL_S: Final = 0.25
 RESTARTS: Final = Schedule(1_000, 8_000, jitter=(1, 1))  # the least time between two starts
 LEAVE_MARGIN_MS: Final = 500  # before the end of the drain, for the process to end its requests
 
@@ -54,6 +55,15 @@ def table_rows(
     members = table.members.items() if with_names else ()
     names: dict[int, str] = {member: record.name for member, record in members}
     return control.TableRows(table.partitions, list(rows), sessions, names)
+
+
+async def _send_confined(child: Child, member: Member) -> None:
+    """Keep the process informed of the confined partitions, even while no server is attached."""
+    sent: dict[int, str] = {}
+    while True:
+        if (errors := member.router.confined()) != sent:
+            child.send(control.Confined(sent := errors))
+        await asyncio.sleep(CONFINED_POLL_S)
 
 
 class GatewayService:
@@ -188,6 +198,7 @@ class GatewayService:
         )
         try:
             async with asyncio.TaskGroup() as group:
+                group.create_task(_send_confined(child, member))
                 while True:
                     group.create_task(self._locate(child, local, await self._wanted.get()))
         finally:

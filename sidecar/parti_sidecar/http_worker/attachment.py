@@ -103,6 +103,11 @@ class Attachment:
             self._detach_reason, self._is_lost = reason, is_lost
             self._detach_by_ms = self._sidecar.now_ms() + (FINISH_MS if waits else 0)
 
+    def set_silence(self, dropped_at_ms: int) -> None:
+        """Say when the worker will be dropped unless it answers; 0 if it has answered."""
+        self._member.router.worker_silent(self._worker, dropped_at_ms, self._sidecar.now_ms())
+        self._wake()
+
     def _detach(self) -> None:
         """Return unsent messages and detach, in one step so that no later message overtakes
         them.
@@ -116,7 +121,8 @@ class Attachment:
         departure = self._departure()
         # Requests that broke off are known by now. Other calls only came after the cause.
         loading = departure.loading.without_calls().joined(self._recently_broken(now_ms))
-        departure = replace(departure, is_lost=departure.is_lost and self._is_lost, loading=loading)
+        is_lost = departure.is_lost and self._is_lost
+        departure = replace(departure, declined=not self._is_lost, is_lost=is_lost, loading=loading)
         self._member.router.detach_worker(self._worker, now_ms, departure)
         sidecar.worker_history.left(self._worker, self._config.worker_url, departure)
         sidecar.settle()
@@ -177,6 +183,7 @@ class Attachment:
             call for call, answer in ended if not answer.status and answer.verdict is Verdict.LOST
         )
         if broken := frozenset(call.owned.partition for call in lost):
+            self._member.router.worker_broke_off(self._worker, sorted(broken), now_ms)
             self._note_broken(broken, now_ms)
         for call, answer in ended:
             self._load.answered(call, answer.cost, now_ms)

@@ -76,11 +76,14 @@ class Bridge:
                 await self._until_probe_is_needed(pool, due_ms)
             pool.in_doubt, began_ms = False, now_ms()
             due_ms = began_ms + self._interval_ms
+            if timeouts:
+                attachment.set_silence(began_ms + (FAILURES_MAX - failures) * self._timeout_ms)
             answer = await self._health.probe(asks=True)
             # A single-threaded server may be too busy for the probe; answered messages count too.
             works = not answer.status and pool.answered_ms > began_ms
             if works or self._health.passes(answer):
                 failures = timeouts = 0
+                attachment.set_silence(0)
             else:
                 failures, timeouts = failures + 1, timeouts + isinstance(answer.error, TimeoutError)
         self._was_unhealthy = True

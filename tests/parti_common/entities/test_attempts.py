@@ -12,7 +12,8 @@ REFUSED = Failure(Reason.INVALID_ARGUMENT, Executed.NO, "no such method")
 @pytest.mark.parametrize(
     ("reason", "executed", "repeated"),
     [
-        (Reason.NO_WORKER, Executed.NO, True),
+        (Reason.NOT_OWNER, Executed.NO, True),
+        (Reason.NO_WORKER, Executed.NO, False),  # the partition is confined
         (Reason.CONNECTION_LOST, Executed.NO, True),
         (Reason.OWNER_LOST, Executed.UNKNOWN, True),
         (Reason.OVERLOADED, Executed.UNKNOWN, False),

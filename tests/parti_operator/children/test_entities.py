@@ -61,11 +61,13 @@ def test_the_host_understands_every_field() -> None:
     }
 
 
-@pytest.mark.parametrize(("entities", "grace_ms"), [({}, 5_000), ({"appGrace": "250ms"}, 250)])
+@pytest.mark.parametrize(
+    ("entities", "grace_ms"), [({}, 0), ({"appGrace": "0s"}, 0), ({"appGrace": "250ms"}, 250)]
+)
 def test_only_its_own_field_sets_the_hosts_grace(entities, grace_ms) -> None:
     given = variables(host_of(shop(entities, timeouts={"workerGrace": "1s"})))
     assert read_settings(given).app_grace_ms == grace_ms
-    assert ("PARTI_HOST_APP_GRACE_MS" in given) == bool(entities)  # so that no pod is replaced
+    assert ("PARTI_HOST_APP_GRACE_MS" in given) == bool(grace_ms)  # hosts of 0.15 reject 0
 
 
 def test_repairs_are_off_unless_the_spec_allows_them() -> None:

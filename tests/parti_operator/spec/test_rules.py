@@ -109,6 +109,7 @@ def with_pod(**fields: Any) -> dict[str, Any]:
         ({"template": with_pod(hostNetwork=True)}, "hostNetwork"),
         ({"template": with_pod(dnsPolicy="Default")}, "dnsPolicy Default"),
         ({"storage": {"ephemeral": True}}, "storage.ephemeral"),
+        ({"timeouts": {"workerGrace": "5s"}}, "timeouts.workerGrace"),
         ({"disruption": {"maxUnavailable": 2}}, "disruption.maxUnavailable 2"),
         ({"disruption": {"maxUnavailable": 2}, "voters": 5}, "disruption.maxUnavailable 2"),
     ],
@@ -122,6 +123,7 @@ def test_warnings(spec: dict[str, Any], words: str) -> None:
     "spec",
     [
         {},
+        {"timeouts": {"workerGrace": "5000ms"}},
         {"template": with_pod(hostNetwork=True), "replicas": 1},
         {"template": with_pod(dnsPolicy="ClusterFirst")},
         {"disruption": {"maxUnavailable": 1}, "replicas": 1},

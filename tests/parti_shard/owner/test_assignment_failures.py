@@ -6,7 +6,6 @@ from parti_shard.errors import Reason
 from parti_shard.ids import WorkerId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import WorkerInput
-from parti_shard.owner.assignment_failures import LOST_WHILE_LOADING
 from parti_sidecar.rpc.status import detail_of, failure_from
 from tests.parti_shard.router_fakes import ME, WORKER, Bench, serving
 
@@ -81,83 +80,10 @@ def test_releases_of_a_closing_worker_are_not_failures() -> None:
     assert bench.router.assignment_failures() == {}
 
 
-def restart(bench: Bench, after_ms: int = 100) -> None:
-    bench.router.detach_worker(WORKER, bench.now_ms)
-    bench.tick(after_ms)
-    bench.attach()
-
-
-def dies_loading(bench: Bench, times: int, back_after_ms: int = 100) -> None:
-    for _ in range(times):
-        bench.grant(0, ME)
-        assert bench.orders().assign
-        restart(bench, back_after_ms)
-
-
-def test_a_partition_that_kills_three_workers_in_a_row_is_reported() -> None:
-    bench = serving()
-    dies_loading(bench, 2)
-    assert bench.router.assignment_failures() == {}
-    dies_loading(bench, 1)
-    ((partition, failure),) = bench.router.assignment_failures().items()
-    assert (partition, failure.failures, failure.error) == (0, 3, LOST_WHILE_LOADING)
-
-
-@pytest.mark.parametrize("end", [taken, restart, another_process])
-def test_a_crash_loop_ends(end: object) -> None:
-    bench = serving()
-    dies_loading(bench, 3)
-    assert callable(end)
-    end(bench)
-    assert bench.router.assignment_failures() == {}
-
-
-def test_the_start_of_another_reported_partition_does_not_end_a_crash_loop() -> None:
-    bench = serving()
-    dies_loading(bench, 3)
-    fails(bench, 3, partition=1)
-    bench.tick(LIMITS.backoff_ms_max)
-    bench.serve(1)
-    assert [*bench.router.assignment_failures()] == [0]
-
-
-def test_a_start_between_crashes_resets_the_count() -> None:
-    bench = serving()
-    dies_loading(bench, 2)
-    taken(bench)
-    dies_loading(bench, 2)
-    assert bench.router.assignment_failures() == {}
-
-
-def test_a_worker_that_comes_back_after_its_grace_is_not_held_back() -> None:
-    """Its partitions have left anyway."""
-    bench = serving()
-    dies_loading(bench, 3, LIMITS.worker_grace_ms)
-    assert bench.router.assignment_failures() == {}
-
-
-def test_a_partition_whose_assignment_was_not_sent_is_not_blamed_for_a_crash() -> None:
-    bench = serving()
-    for _ in range(3):
-        bench.grant(0, ME)
-        restart(bench)
-    assert bench.router.assignment_failures() == {}
-
-
-def test_workers_that_exit_right_after_failing_are_a_crash_loop_too() -> None:
-    """This happens when an HTTP worker dies in a PUT: the request fails, then it detaches."""
-    bench = serving()
-    for crashes in range(1, 6):
-        fails(bench, 1)
-        restart(bench)
-        assert list(bench.router.assignment_failures()) == ([0] if crashes >= 3 else [])
-    restart(bench)
-    assert bench.router.assignment_failures() == {}
-
-
 def test_restarting_a_worker_that_was_held_back_always_frees_it() -> None:
     bench = serving()
     for _ in range(4):
         fails(bench, 3)
-        restart(bench)
+        bench.router.detach_worker(WORKER, bench.now_ms)
+        bench.attach()
         assert bench.router.assignment_failures() == {}

@@ -10,6 +10,7 @@ from parti_shard.ids import Epoch, SessionId, StreamId
 from parti_shard.limits import RouterLimits
 from parti_shard.messages.batches import ForwardBatch, WorkerInput
 from parti_shard.messages.outboxes import destination_of
+from parti_shard.state_machine.commands import Cause
 from tests.parti_shard.router_fakes import (
     INBOUND,
     ME,
@@ -78,6 +79,7 @@ def granted_again(bench: Bench) -> None:
 
 
 def worker_gone(bench: Bench) -> None:
+    bench.table.causes[0] = Cause.NO_WORKER  # so that it stays as a suspect
     bench.router.detach_worker(WORKER, bench.now_ms)
 
 

@@ -308,6 +308,7 @@ def test_only_a_worker_that_may_resume_keeps_its_partitions_until_its_lease_ends
     router, end_ms = bench.router, bench.now_ms + lease_ms
     session, from_ms = router._gate.session, end_ms if overtime_ms else 0
     router.set_lease(session, end_ms + overtime_ms, bench.now_ms, overtime_from_ms=from_ms)
+    bench.orders()
     router.detach_worker(WORKER, bench.now_ms, Departure(liveness=liveness))
     router.set_lease(session, end_ms + 99_000, bench.now_ms)  # not the worker's copy
     bench.tick((grace_ms if liveness is Liveness.STOPPED else max(grace_ms, lease_ms)) - 1)
@@ -318,8 +319,9 @@ def test_only_a_worker_that_may_resume_keeps_its_partitions_until_its_lease_ends
 
 def dropped(lease_ms: int, liveness: Liveness = Liveness.SILENT) -> Bench:
     """Return an owner that has just detached a worker with this rest of a lease."""
-    bench = serving()
+    bench = serving(RouterLimits(worker_grace_ms=5_000))
     bench.lease(lease_ms)
+    bench.orders()
     bench.router.detach_worker(WORKER, bench.now_ms, Departure(liveness=liveness))
     bench.lease()  # not the worker's copy
     return bench

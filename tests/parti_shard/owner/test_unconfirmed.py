@@ -68,6 +68,7 @@ def given_up(way) -> tuple[Bench, int]:
     """Return an owner that has given its worker up, and the end of that worker's lease."""
     bench = serving(RouterLimits(handover_ms=HANDOVER_MS, worker_grace_ms=1))
     bench.lease(LEASE_MS)
+    bench.orders()
     end_ms = bench.now_ms + LEASE_MS
     way(bench)
     bench.lease()  # not the worker's copy

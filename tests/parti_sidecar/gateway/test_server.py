@@ -31,7 +31,7 @@ def test_a_hook_of_a_busy_server_backs_off_until_its_timeout(monkeypatch) -> Non
     monkeypatch.setattr(server, "fetch", fetch := AsyncMock(return_value=busy))
     url = "http://127.0.0.1:1"
     config = SidecarConfig(data_dir=Path(), gateway_server_url=url, worker_timeout_ms=30_000)
-    assert run_virtual(server.LocalServer(config).call_hook(b"PUT", lambda: True)) == "HTTP 503"
+    assert run_virtual(server.LocalServer(config).call_hook(b"PUT", lambda: True))[0] == "HTTP 503"
     assert 30 <= fetch.call_count <= 65
 
 

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from parti_shard.errors import Executed, Reason
+from parti_shard.levels import SUSPECTS_LEVEL
 from parti_sidecar.app_api.unary_values import Outcome
 from parti_sidecar.http_worker.attachment import FINISH_MS
 from tests.parti_sidecar.http_rig import failure_of, running
@@ -35,9 +36,9 @@ async def test_the_worker_may_listen_on_a_unix_socket(tmp_path: Path) -> None:
 
 async def test_the_workers_exit_is_detected_without_traffic() -> None:
     async with running() as rig:
+        rig.sidecar.table.level = SUSPECTS_LEVEL
         await rig.app.aclose()
         await until(lambda: rig.router.stats.workers_lost)
-        rig.passes(rig.sidecar.limits.worker_grace_ms)
         assert rig.sidecar.take_released() == [(0, 1), (1, 1)]
 
 

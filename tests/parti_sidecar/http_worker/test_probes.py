@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from parti_shard.errors import Executed, Reason
+from parti_shard.levels import SUSPECTS_LEVEL
 from parti_sidecar.app_api.reply_stream import ReplyStream
 from parti_sidecar.app_api.unary_values import Outcome, SendRequest
 from tests.parti_operator.virtual_time import now_ms, run_virtual
@@ -180,17 +181,29 @@ async def test_a_worker_that_declares_itself_unhealthy_may_finish_its_requests()
         assert await until_dropped(rig) < 1
 
 
+@virtual
+async def test_the_partitions_of_a_frozen_server_are_released_when_it_is_dropped():
+    async with serving(listens=False, **HEALTH) as rig:  # so that it never gets the long lease
+        rig.sidecar.table.level = SUSPECTS_LEVEL
+        await rig.app.listen()
+        await rig.attached()
+        rig.app.health = 0
+        await until_dropped(rig)
+        await asyncio.sleep(2 * STEP_MS / 1000)
+        assert rig.sidecar.take_released() == [(0, 1), (1, 1)]
+
+
 @pytest.mark.parametrize("has_exited", [False, True])
 @virtual
 async def test_partitions_wait_for_the_lease_unless_the_server_has_exited(has_exited):
     async with running(worker_timeout_ms=1_000, **HEALTH) as rig:
-        grace_ms = rig.sidecar.limits.worker_grace_ms
-        rig.lease(grace_ms + 8_000)
+        rig.sidecar.table.level = SUSPECTS_LEVEL
+        rig.lease(8_000)
+        await rig.app.gets_nothing()  # the attachment takes the lease
         rig.app.health = 0
         if has_exited:
             await rig.app.aclose()
         await seconds_until(lambda: rig.passes(STEP_MS) or rig.router.stats.workers_lost)
-        rig.passes(grace_ms)
         assert bool(rig.sidecar.take_released()) == has_exited
         rig.passes(8_000)
         assert bool(rig.sidecar.take_released()) != has_exited

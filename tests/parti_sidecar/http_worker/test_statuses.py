@@ -138,7 +138,6 @@ async def test_refused_connections_execute_nothing_and_messages_wait() -> None:
         first.answer(headers="Connection: close\r\n")
         rig.passes(1_000)  # lets the idle connections expire
         await until(lambda: rig.router.stats.workers_lost)
-        assert rig.router.worker_ready, "during the grace period"
         assert not rig.router.worker_attached
         await rig.app.listen()
         await rig.grant_again()

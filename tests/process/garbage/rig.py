@@ -9,6 +9,7 @@ import sys
 import time
 from collections import Counter, defaultdict
 from contextlib import asynccontextmanager, suppress
+from unittest.mock import patch
 
 import pytest
 
@@ -47,6 +48,7 @@ class Rig(GatewayHarness):
     async def start(self, application, arguments, options):
         self._uses_sdk = application.endswith("_worker")
         module = "tests.process.garbage.applications"
+        self._stack.enter_context(patch.dict(os.environ, PARTI_HOST_APP_GRACE_MS="60s"))
         base_port = self._stack.enter_context(claimed_base_port())
         await asyncio.to_thread(
             self._stack.enter_context(self.cluster).up,

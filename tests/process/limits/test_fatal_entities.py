@@ -11,6 +11,7 @@ import pytest
 import parti
 from tests.process.harness import PARTITIONS, running_cluster
 from tests.process.limits.fatal_entity import Fatal
+from tests.process.limits.restarts import once_served, restarting
 from tests.released.programs import TODAY
 from tests.support.waiting import eventually
 
@@ -19,7 +20,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
 def cluster_of(folder, members):
     worker = TODAY.with_sdk("tests.process.limits.fatal_entity")
-    return running_cluster(folder, members, arguments=("--worker-grace-ms", "200"), worker=worker)
+    return running_cluster(folder, members, worker=worker)
 
 
 async def workers_lost(harness):
@@ -30,6 +31,7 @@ async def workers_lost(harness):
 async def test_a_fatal_call_is_counted_and_its_entity_is_served_again(tmp_path):
     async with (
         cluster_of(tmp_path, 3) as harness,
+        restarting(harness),
         parti.Client(harness.cluster.addresses("m1").app) as client,
     ):
 
@@ -42,20 +44,21 @@ async def test_a_fatal_call_is_counted_and_its_entity_is_served_again(tmp_path):
         with pytest.raises(parti.UnknownOutcome, match="two workers died"):
             await entity.crash()
         assert await harness.metric("m1", "parti_entity_crashes_total") == 1
-        assert (await entity.add(), await workers_lost(harness)) == (1, 2)
+        assert (await once_served(entity.add), await workers_lost(harness)) == (1, 2)
         log = harness.cluster.files.log("m1", "sidecar").read_text(encoding="utf-8")
         assert "a second worker died with the same call" in log
 
 
-async def test_a_fatal_subscription_ends_only_two_of_three_workers(tmp_path):
+async def test_a_fatal_subscription_ends_only_two_workers(tmp_path):
     async with (
         cluster_of(tmp_path, 3) as harness,
+        restarting(harness),
         parti.Client(harness.cluster.addresses("m1").app) as client,
     ):
         entity = client.entity(Fatal, "a", timeout=60)
         with pytest.raises(parti.UnknownOutcome, match="two workers died"):
             _ = [count async for count in entity.follow()]
-        assert await entity.add() == 1
+        assert await once_served(entity.add) == 1
         assert await workers_lost(harness) == 2
 
 

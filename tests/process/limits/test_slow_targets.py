@@ -14,6 +14,7 @@ from parti_proto import admin_pb2, app_pb2
 from parti_shard.errors import Executed, Reason
 from tests.parti_sidecar.api_clients import Client
 from tests.process.harness import PARTITIONS, running_cluster
+from tests.process.limits.restarts import once_served, restarting
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
@@ -81,9 +82,10 @@ async def test_a_stuck_handler_is_named_and_its_callers_leave_room_for_others(tm
         await harness.kill("m1")
 
 
-async def test_an_idempotent_message_that_ends_its_worker_ends_only_two_of_three(tmp_path):
+async def test_an_idempotent_message_that_ends_its_worker_ends_only_two_workers(tmp_path):
     async with (
-        running_cluster(tmp_path, 3, arguments=("--worker-grace-ms", "200")) as harness,
+        running_cluster(tmp_path, 3) as harness,
+        restarting(harness),
         parti.Client(harness.cluster.addresses("m1").app) as client,
     ):
         with pytest.raises(parti.UnknownOutcome, match="two workers died"):
@@ -91,5 +93,5 @@ async def test_an_idempotent_message_that_ends_its_worker_ends_only_two_of_three
         lost = [await harness.metric(f"m{n}", "parti_workers_lost_total") for n in (1, 2, 3)]
         assert sum(lost) == 2
         assert await harness.metric("m1", "parti_calls_crashing_total") == 1
-        await client.send(key=KEY, payload="sdk:2 echo", timeout=60)
+        await once_served(lambda: client.send(key=KEY, payload="sdk:2 echo", timeout=10))
         assert any("the worker died" in x and KEY in x for x in harness.logs().splitlines())

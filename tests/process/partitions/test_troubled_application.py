@@ -13,6 +13,7 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
+RESTARTS_IN_TIME = ("--worker-grace-ms", "60s")  # so that the next worker gets the partitions
 FAILURE = "OSError: the volume of m2 is not mounted"
 
 
@@ -29,7 +30,7 @@ async def explanation(harness: Harness, partition: int) -> str:
 async def test_partitions_leave_a_member_whose_application_cannot_load_them(
     tmp_path: Path,
 ) -> None:
-    async with running_cluster(tmp_path, 2) as harness:
+    async with running_cluster(tmp_path, 2, arguments=RESTARTS_IN_TIME) as harness:
         theirs = await harness.owned("m2", "m1")
         (harness.notes / "m2.cannot-load").write_text("the volume of m2 is not mounted")
         await harness.kill("m2", part=Part.WORKER)
@@ -56,7 +57,7 @@ async def test_partitions_leave_a_member_whose_application_cannot_load_them(
 
 
 async def test_the_leader_reports_when_the_workers_refuse_all_that_they_own(tmp_path: Path) -> None:
-    async with running_cluster(tmp_path, 2) as harness:
+    async with running_cluster(tmp_path, 2, arguments=RESTARTS_IN_TIME) as harness:
         for name in ("m1", "m2"):
             (harness.notes / f"{name}.cannot-load").write_text("fenced out")
             await harness.kill(name, part=Part.WORKER)

@@ -27,9 +27,10 @@ async def test_a_crashed_worker_is_waited_for_then_its_partitions_move(tmp_path:
         sender = await harness.sender("m1")
         theirs = await harness.owned("m2", "m1")
         epochs = {each.partition: each.epoch for each in await harness.table("m1")}
+        await asyncio.gather(*(sender.send(partition=number) for number in theirs))  # none loads
         ordered_at = time.monotonic()
-        crash = await sender.send(partition=theirs[0], order="crash")
-        assert (crash.outcome, crash.reason) == (Outcome.UNKNOWN, "WORKER_LOST")
+        await harness.kill("m2", part=Part.WORKER)
+        await harness.wait_log("m2", "worker left")
         sent = await asyncio.gather(*(sender.send(partition=number) for number in theirs))
         assert {each.outcome for each in sent} == {Outcome.ACKNOWLEDGED}
         assert time.monotonic() - ordered_at > GRACE_MS / 1000

@@ -75,6 +75,7 @@ class Ownership:
         self.partition_count = 0
         self.sidecar_drain_s = 0.0  # the sidecar's `drain_ms`; 0 if it has not reported it
         self.sidecar_silence_s = 0.0  # its `worker_silence_ms`, likewise
+        self.sidecar_keeps_suspects = False  # as its latest lease has said
         self.charges = Charges()
         self.queued = QueuedTime()
         self.health = HealthChecks()

@@ -117,6 +117,11 @@ class Outbox:
         self._full.append(app_pb2.WorkerFrame(health=report))
         self._wake()
 
+    def report_crash(self, partitions: list[int]) -> None:
+        """Queue the report that the application behind this worker has died with this work."""
+        self._full.append(app_pb2.WorkerFrame(crash=app_pb2.Crash(partitions=partitions)))
+        self._wake()
+
     def report_load(self, load: app_pb2.Load) -> None:
         """Queue a report of handler time and charges."""
         self._full.append(app_pb2.WorkerFrame(load=load))

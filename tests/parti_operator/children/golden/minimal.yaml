@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/component: config
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: cb9db72f81f17a19
+    parti.dev/spec-hash: 54da5c56ca11871a
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -37,7 +37,6 @@ data:
     available_for_ms: 0
     drain_ms: 20000
     handover_ms: 10000
-    worker_grace_ms: 5000
     termination_grace_ms: 40000
     removal_grace_ms: 60000
     log_level: info
@@ -179,7 +178,7 @@ metadata:
     app.kubernetes.io/component: members
     app.kubernetes.io/managed-by: parti-operator
   annotations:
-    parti.dev/spec-hash: 690b3ead4c3c4cab
+    parti.dev/spec-hash: 553b8c2480de81be
   ownerReferences:
   - apiVersion: parti.dev/v1alpha1
     kind: PartiCluster
@@ -333,7 +332,7 @@ spec:
         app.kubernetes.io/component: member
         app.kubernetes.io/managed-by: parti-operator
       annotations:
-        parti.dev/config-hash: 9cc33bf1cd196fa6
+        parti.dev/config-hash: 68ef645dc39e8db3
         kubectl.kubernetes.io/default-container: app
   volumeClaimTemplates:
   - metadata:
