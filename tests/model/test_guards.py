@@ -14,7 +14,7 @@ COMPLETE = "State-vector 92 byte, depth reached 37, errors: 0\n   767935 states,
 def test_each_guard_names_a_mutant_of_its_function(model):
     functions = {mutant.name: mutant.inside for mutant in MUTANTS}
     in_code = [guard for guard in guards_of(model) if guard.function]
-    assert len(in_code) >= (7 if model.stem == "worker" else 10)
+    assert len(in_code) >= {"worker": 8, "suspects": 4}.get(model.stem, 10)
     for guard in in_code:
         assert functions.get(guard.mutant) == guard.function, guard
 

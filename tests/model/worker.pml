@@ -17,6 +17,7 @@ mtype:guard = {
   cut_off_waits,       /* G1     Owner._end_handovers         cut-off-without-the-lease */
   replacement_waits,   /* G1     Owner.attach                 replaced-as-if-stopped */
   drop_waits,          /* G1     Owner._lose_epoch            silent-worker-keeps-only-its-grace */
+  sent_lease_counts,   /* G1     Worker._take_lease           sent-lease-is-not-counted */
   own_end_is_no_proof, /* G1     AttachedWorker._liveness     dismissed-as-if-stopped */
   exit_is_no_proof,    /* G1     Owner.detach                 exit-stops-the-worker */
   restart_waits,       /* G1     OwnSession.next_frame        restart-ends-the-lease */
@@ -34,10 +35,11 @@ mtype:guard = {
 bool open = true, succeeded;
 
 /* The sidecar. `lease` is what remains of the session's newest lease, also after a crash.
- * `awaited` is what remains of the wait for the worker, and `starting` of that after a restart. */
+ * `sent` is what remains of the longest lease that the worker was sent, `awaited` of the wait for the
+ * worker, and `starting` of that after a restart. */
 mtype:stage = { started, revoking, lost, over, crashed, restarted }
 mtype:stage stage = started;
-byte lease = TERM, awaited, starting;
+byte lease = TERM, sent = TERM, awaited, starting;
 bool attached = true, reported;
 
 /* What the worker has not read yet, in this order: a lease, the end of its epoch or its stream, and
@@ -53,9 +55,18 @@ byte copy = TERM;
 #define WITH_WORKER (stage == started || stage == revoking)
 
 inline await_lease(is_kept) { awaited = (is_kept -> lease : 0) }      /* Owner._await_lease */
+inline send_lease(length) {                                           /* Worker._take_lease */
+  if
+  :: attached && !end_sent && length > sent -> lease_before = length
+  :: attached && end_sent && length > sent -> lease_behind = length
+  :: else
+  fi;
+  sent = (attached && length > sent && KEPT(sent_lease_counts) -> length : sent)
+}
 inline lose(is_kept) {                                                /* Owner._lose */
   if
-  :: WITH_WORKER -> await_lease(is_kept); stage = (stage == revoking -> over : lost)
+  :: WITH_WORKER -> await_lease(is_kept); awaited = (sent < awaited -> sent : awaited);
+       stage = (stage == revoking -> over : lost)
   :: else
   fi;
   attached = false; end_sent = true
@@ -63,20 +74,16 @@ inline lose(is_kept) {                                                /* Owner._
 
 active proctype Sidecar() {
 end: do
-  :: d_step { RUNS && open ->                         /* a renewal, which the worker is sent */
-       lease = TERM;
-       if
-       :: attached && !end_sent -> lease_before = TERM
-       :: attached && end_sent -> lease_behind = TERM
-       :: else
-       fi }
+  :: d_step { RUNS && open -> lease = TERM }          /* a renewal */
+  :: d_step { RUNS -> send_lease(lease) }
+  :: d_step { RUNS && lease -> send_lease(lease - 1) } /* a silent worker gets less, or nothing */
   :: d_step { stage == started -> stage = revoking; revoke_sent = true }      /* a move begins */
   :: d_step { stage == revoking ->                    /* Owner._end_handovers */
        await_lease(KEPT(cut_off_waits)); stage = over; end_sent = true }
   :: d_step { RUNS && attached -> lose(KEPT(replacement_waits)) }             /* Owner.attach */
   :: d_step { RUNS && attached -> lose(KEPT(drop_waits)) }                    /* the worker is silent */
   :: d_step { RUNS && attached -> lose(KEPT(exit_is_no_proof)) }              /* the process exits */
-  :: d_step { stage == lost -> stage = over }         /* a move, the next worker, or the grace's end */
+  :: d_step { stage == lost -> stage = over }         /* immediately, or later for a suspect */
   :: d_step { RUNS && attached && release_sent ->     /* Owner._released_by */
        awaited = 0; stage = over }
   :: d_step { RUNS && (disconnected || !attached && !KEPT(own_end_is_no_proof)) ->
@@ -112,7 +119,7 @@ inline count_down(timer) { timer = (timer -> timer - 1 : 0) }
 
 active proctype Time() {
 end: do
-  :: d_step { count_down(lease); count_down(awaited); count_down(starting);
+  :: d_step { count_down(lease); count_down(sent); count_down(awaited); count_down(starting);
               count_down(lease_before); count_down(lease_behind); count_down(copy) }
   od
 }

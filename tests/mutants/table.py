@@ -28,6 +28,7 @@ from tests.mutants.slow_writes import SLOW_WRITES
 from tests.mutants.splits import SPLITS
 from tests.mutants.spreading import SPREADING
 from tests.mutants.stores import STORES
+from tests.mutants.suspects import SUSPECTS
 
 MUTANTS: Final = (
     *RAFT_ELECTIONS,
@@ -37,6 +38,7 @@ MUTANTS: Final = (
     *LEASES,
     *HANDLERS,
     *HEALTH,
+    *SUSPECTS,
     *OWNERSHIP,
     *LEVELS,
     *MESSAGES,

@@ -115,6 +115,7 @@ class Worker(Application):
         self.on_step: Callable[[], None] | None = None  # called before each event
         self.on_stopped: Callable[[], None] | None = None  # called once, when its stream ends
         self.exits_with_stream = False
+        self.has_background_work = False
 
     def enter(self, action: Callable[[], object]) -> None:
         if self.on_step is not None:
@@ -142,9 +143,9 @@ class Worker(Application):
         if key_order and self.sim.plan.shared_methods:
             methods = self.rng.choice(shared_calls.ANNOUNCED)
         holds = not self.behaviour.refuses_lapsed
-        return server.accept_worker(
-            self.name, 40, 10, end, holds=holds, key_order=key_order, shared_methods=methods
-        )
+        hello = {"key_order": key_order, "shared_methods": methods}
+        hello["has_background_work"] = self.has_background_work
+        return server.accept_worker(self.name, 40, 10, end, holds=holds, **hello)
 
     def _lost(self) -> None:
         for epoch in self._epochs.values():

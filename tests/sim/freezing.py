@@ -1,7 +1,8 @@
 """Freezes a worker at a random step of a move, a cut-off, a replacement or a sidecar's restart.
 
 A step is one event of the worker: a frame, a timer, or the end of its stream. Each operation
-begins when the countdown does, so a countdown of 0 freezes the worker just before it.
+begins when the countdown does, so a countdown of 0 freezes the worker just before it. A
+`MortalWorker` may die at that step instead.
 """
 
 from collections.abc import Callable
@@ -10,8 +11,9 @@ from random import Random
 from typing import Final
 
 from parti_shard.ids import PartitionId
-from parti_shard.state_machine.commands import Pin
+from parti_shard.state_machine.commands import Intent, Pin, SetIntent
 from tests.sim.applications import Worker
+from tests.sim.fatal import MortalWorker
 from tests.sim.process import Process
 from tests.sim.simulation import Simulation
 from tests.sim.timeline import MS
@@ -46,7 +48,11 @@ class Freezing:
     def _count_down(self, worker: Worker, steps: int) -> None:
         sim = self._sim
         worker.on_step = partial(self._count_down, worker, steps - 1) if steps else None
-        if not steps and not sim.healthy:
+        if steps or sim.healthy:
+            return
+        if isinstance(worker, MortalWorker):
+            worker.fail()
+        else:
             sim.note(f"{worker.name} frozen")
             worker.pause()
             sim.timeline.after(self._share_of_lease_us(0.1, 1.5), worker.resume)
@@ -56,13 +62,28 @@ class Freezing:
 
     def move(self, process: Process, _worker: Worker) -> bool:
         """Move a partition away. The handover is so short that a frozen worker is cut off."""
-        table, leader = self._sim.raft_checks.canon.table, self._sim.leader()
-        if leader is None:
+        table = self._sim.raft_checks.canon.table
+        if self._sim.leader() is None:
             return False
         owned = [each for each in range(table.partitions) if table.owner[each] == process.me]
         target = self._rng.choice([each for each in table.members if each != process.me])
-        leader.propose(Pin(PartitionId(self._rng.choice(owned)), target), lambda _outcome: None)
-        return True
+        return self._propose(Pin(PartitionId(self._rng.choice(owned)), target))
+
+    def arrival(self, process: Process, _worker: Worker) -> bool:
+        """Move a partition to the worker, which prepares and loads it."""
+        partition = PartitionId(self._rng.randrange(self._sim.plan.partitions))
+        return self._propose(Pin(partition, process.me))
+
+    def drain(self, process: Process, _worker: Worker) -> bool:
+        """Drain the worker's member for up to a lease."""
+        undo = partial(self._propose, SetIntent(process.me, Intent.NONE))
+        self._sim.timeline.after(self._share_of_lease_us(0.2, 1), undo)
+        return self._propose(SetIntent(process.me, Intent.DRAIN))
+
+    def _propose(self, command: Pin | SetIntent) -> bool:
+        if (leader := self._sim.leader()) is not None:
+            leader.propose(command, lambda _outcome: None)
+        return leader is not None
 
     def move_and_drop(self, process: Process, worker: Worker) -> bool:
         """Move a partition away, and drop the worker if it is frozen soon afterwards."""
@@ -94,4 +115,6 @@ FREEZES: Final = {
     "freeze in handover": Freezing.move,
     "freeze in replacement": Freezing.replacement,
     "freeze in restart": Freezing.restart,
+    "freeze in arrival": Freezing.arrival,
+    "freeze in drain": Freezing.drain,
 }

@@ -60,15 +60,20 @@ OUTAGES: Final = ("slow syncs", "flap", "pause leader", "isolate member")
 FREEZES: Final = tuple(
     f"freeze in {operation}" for operation in ("move", "handover", "replacement", "restart")
 )
+# Those for workers that may also die. Their sidecars drop them without help.
+DEATHS: Final = (*FREEZES[1:], "freeze in arrival", "freeze in drain")
+FATAL_STEPS: Final = ("load", "message", "background", "prepare")
 DISTURBING: Final = (
     *FAULTS,
     *OUTAGES,
     *FREEZES,
+    *DEATHS,
     "lapse",
     "stall leader",
     "full restart",
     "full stop",
 )
+BRIEF_SUSPICION: Final = {"suspect_ms": 500, "suspect_wait_ms": 1_500}  # so that runs heal sooner
 AVAILABLE_SHARE: Final = 0.1  # of the seeds run in mode available, which gives up G1 for a time
 UPGRADED_SHARE: Final = 0.25  # of the seeds mix old and new programs
 QUIET_SHARE: Final = 0.08  # of the seeds: operations only, and then nothing may fail
@@ -77,6 +82,8 @@ WARM_SEEDS_FROM: Final = 50_000_000  # from here on workers pass memory on and p
 SPLIT_SEEDS_FROM: Final = 10_000_000  # from here on each cluster multiplies its partitions twice
 OUTAGE_SEEDS_FROM: Final = 100_000_000  # from here on availability is judged during the faults
 KEY_SEEDS_FROM: Final = 200_000_000  # from here on every second hundred has workers with key order
+# In these, workers die or one partition kills them, as in every 32nd hundred from 800,000,000 on.
+FATAL_SEEDS: Final = range(270_000_000, 280_000_000)
 # These have workers with shared methods too, and so has every fourth hundred of the later seeds.
 SHARED_SEEDS: Final = range(300_000_000, 400_000_000)
 # In these, leases lapse beside slow calls, and so they do in every eighth hundred of later seeds.
@@ -129,6 +136,9 @@ class Plan(msgspec.Struct, frozen=True):
     older_share: float = 0.0  # of the sidecars behave like 0.10 when a lease lapses
     refusing_share: float = 0.0  # of the workers answer LEASE_EXPIRED
     checks_failover: bool = False  # see `failover_checks.py`
+    mortal: bool = False  # see `fatal.py`
+    fatal_step: str = ""  # one of FATAL_STEPS, in which one partition kills its worker
+    prepares: bool = False  # mortal workers prepare
 
     @property
     def slots(self) -> int:
@@ -138,10 +148,12 @@ class Plan(msgspec.Struct, frozen=True):
     @property
     def quiet(self) -> bool:
         """Whether the plan has only graceful operations, which must fail no request (G7)."""
-        return not set(self.disruptions) & set(DISTURBING)
+        return not self.mortal and not set(self.disruptions) & set(DISTURBING)
 
 
 def make_plan(seed: int) -> Plan:
+    if seed in FATAL_SEEDS or (seed >= FREEZE_SEEDS.stop and seed // 100 % 32 == 9):
+        return _fatal_plan(seed)
     if seed in FREEZE_SEEDS or (seed >= FREEZE_SEEDS.stop and seed // 100 % 16 == 13):
         return _freeze_plan(seed)
     if seed in DROP_SEEDS or (seed >= DROP_SEEDS.stop and seed // 100 % 32 == 23):
@@ -213,6 +225,7 @@ def _lapse_plan(seed: int) -> Plan:
             frame_items_max=rng.choice((4, 1_024)),
             partition_window=rng.choice((6, 256, 256)),
             refusal_retry_ms=rng.choice((20, 20, 100)),
+            **BRIEF_SUSPICION,
         ),
         disruptions=(*["lapse"] * 3, "common lapse", *others),
         disruption_every_us=(plan.lease_ttl_ms * MS // 2, plan.lease_ttl_ms * MS),
@@ -237,7 +250,7 @@ def _failover_plan(seed: int) -> Plan:
         checks_failover=True,
         workers_check_lease=True,
         lease_ttl_ms=lease_ttl_ms,
-        router=RouterLimits(worker_grace_ms=grace_ms),
+        router=RouterLimits(worker_grace_ms=grace_ms, **BRIEF_SUSPICION),
         replica=ReplicaLimits(election_ticks=4, heartbeat_ticks=1) if is_quick else ReplicaLimits(),
         disruptions=("silent worker", "silent worker", "worker crash", "stall leader"),
         disruption_every_us=(500 * MS, 2 * S),
@@ -269,6 +282,46 @@ def _freeze_plan(seed: int) -> Plan:
         disruptions=tuple(rng.sample(FREEZES, rng.choice((1, 2, 4)))),
         disruption_every_us=(200 * MS, 1 * S),
         disruption_for_us=5 * S,
+    )
+
+
+def mortal_plan(seed: int, fatal_step: str = "", voters: int = 1) -> Plan:
+    """Return a plan without disruptions whose workers are restarted; see `fatal.py`."""
+    return replace(
+        usual_plan(seed, 3, voters),
+        mortal=True,
+        fatal_step=fatal_step,
+        prepares=fatal_step == "prepare",
+        checks_failover=True,
+        workers_check_lease=True,
+        partitions=9,
+        lease_ttl_ms=1_000,
+        router=RouterLimits(suspect_ms=1_000, suspect_wait_ms=3_000, handover_ms=400),
+        replica=ReplicaLimits(heartbeat_ticks=5),
+        policy=Policy(
+            voters_max=voters,
+            partition_cooldown_ms=1_000,
+            move_patience_ms=500,
+            coalesce_quiet_ms=100,
+        ),
+        send_every_us=(200 * MS, 1_200 * MS),
+    )
+
+
+def _fatal_plan(seed: int) -> Plan:
+    """Return a plan with a fatal partition, with workers that fail at any step, or with both."""
+    rng = Random(f"fatal {seed}")
+    step = rng.choice(FATAL_STEPS) if seed % 4 != 3 else ""
+    plan = mortal_plan(seed, step, voters=rng.choice((1, 1, 1, 1, 3)))  # one voter is cheaper
+    plan = replace(plan, partitions=6)
+    if seed % 2 == 0:
+        return replace(plan, lease_ttl_ms=2_000, disruption_for_us=2_800 * MS)
+    return replace(
+        plan,
+        prepares=plan.prepares or rng.random() < 0.5,
+        disruptions=(*rng.sample(DEATHS, rng.choice((1, 2, 5))), "transfer"),
+        disruption_every_us=(100 * MS, 400 * MS),
+        disruption_for_us=2 * S,
     )
 
 
@@ -431,6 +484,7 @@ def _router_limits(rng: Random) -> RouterLimits:
         refusal_retry_ms=rng.choice((20, 100)),
         worker_grace_ms=rng.choice((200, 1_000, 3_000)),
         handover_ms=rng.choice((500, 2_000)),
+        **BRIEF_SUSPICION,
     )
 
 

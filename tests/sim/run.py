@@ -64,7 +64,8 @@ class Result:
 
 
 def run_seed(seed: int) -> Result:
-    return run_plan(replace(make_plan(seed), ends_with_single_fault=True))
+    plan = make_plan(seed)
+    return run_plan(replace(plan, ends_with_single_fault=not plan.mortal))
 
 
 def run_plan(plan: Plan) -> Result:
@@ -170,6 +171,12 @@ def _member_states(sim: Simulation) -> Iterable[str]:
         yield from (f"  leader: {line}" for line in member.coordinator.event_log()[-8:])
 
 
+def _member_problem(member: Member, now_ms: int) -> str:
+    if not member.lease_remaining_ms(now_ms):
+        return "has no lease"
+    return "has suspects" if member.router.suspects(now_ms) else ""
+
+
 def _placement_problem(leader: Member, partitions: int) -> str:
     if leader.table.partitions != partitions:
         return f"there are {leader.table.partitions} partitions"
@@ -208,6 +215,8 @@ class _Run:
         sim.counts[f"store: history {sim.store_checks.judge()}"] += 1
         if sim.plan.quiet:
             self._check_nothing_failed()
+        elif sim.plan.fatal_step and not sim.plan.disruptions:
+            sim.kubelet.check()
         if sim.plan.ends_with_single_fault:
             result.counts = gather(sim)  # the counts describe the history alone
             self._single_fault(nemesis, result)
@@ -245,7 +254,7 @@ class _Run:
         sim.frames_lost = 0.0
         sim.network.heal()
         for actor in sim.actors():
-            if actor.paused:
+            if actor.paused and not sim.plan.mortal:  # those resume by themselves, after a drop
                 actor.resume()
         for machine in sim.machines:
             machine.slow_disk = False
@@ -253,7 +262,9 @@ class _Run:
             machine.disk.fail_sync = machine.disk.fail_write = None
             if machine.newest_level < NEWEST_LEVEL:
                 machine.crash(power=False)  # and comes back as the new program
-            if not machine.gone:
+            if sim.plan.mortal:
+                sim.bring_up(machine)
+            elif not machine.gone:
                 if machine.worker is not None and not sim.plan.quiet:
                     machine.worker.die()
                 sim.revive(machine)
@@ -302,8 +313,8 @@ class _Run:
         for process, member in members:
             if table.members.get(process.me) is None:
                 return f"{process.name} is not in the table"
-            if not member.lease_remaining_ms(process.now_ms()):
-                return f"{process.name} has no lease"
+            if problem := _member_problem(member, process.now_ms()):
+                return f"{process.name} {problem}"
         if sim.plan.level_after_ms is not None and table.level < NEWEST_LEVEL:
             return f"the level is {table.level}"
         (leader,) = (member for process, member in members if process.me in leaders)

@@ -31,6 +31,7 @@ from tests.parti_shard.invariants import check_member
 from tests.sim.applications import Client, Worker, WorkerBehaviour
 from tests.sim.coverage import of_member
 from tests.sim.failover_checks import FailoverChecks
+from tests.sim.fatal import Kubelet, MortalWorker
 from tests.sim.fence_checks import FenceChecks
 from tests.sim.level_checks import LevelChecks
 from tests.sim.loops import ActorLoop
@@ -84,6 +85,7 @@ class Simulation:
         self.failover_checks = FailoverChecks(self)
         if plan.checks_failover:
             self.table_watchers.append(self.failover_checks.first_applied)
+        self.kubelet = Kubelet(self)
         self.machines: list[Machine] = []
         self.workers: list[Worker] = []  # also those that were replaced
         self.loops: list[ActorLoop] = []
@@ -157,7 +159,7 @@ class Simulation:
         if self.plan.lapses and not self.healthy:
             refuses = self.rng.random() < self.plan.refusing_share
             behaviour = WorkerBehaviour(slow=0.06, refuses_lapsed=refuses)
-        kind = WarmWorker if self.plan.warm else Worker
+        kind = WarmWorker if self.plan.warm else MortalWorker if self.plan.mortal else Worker
         machine.worker = kind(machine, self.fork_rng(name), name, behaviour or WorkerBehaviour())
         self.workers.append(machine.worker)
 
