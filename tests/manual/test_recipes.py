@@ -10,6 +10,7 @@ from decimal import Decimal
 
 import pytest
 
+from examples.metering.metering import Event, Tenant
 from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from parti_cli.dev.cluster import DevCluster
@@ -164,8 +165,9 @@ async def test_the_query_table_finds_overdue_accounts_on_postgres():
     lines = [x for x in "".join(blocks(page, "sh")).splitlines() if x.startswith("python")]
     index, query = "".join(blocks(page, "sql")).splitlines()
     with running_postgres() as server:
-        create, replace, drop = (x.replace("STORE", server.url).split()[3:] for x in lines)
-        async with Sandbox(Account, store=server.url) as sandbox:
+        create, of_map, replace, drop = (x.replace("STORE", server.url).split()[3:] for x in lines)
+        async with Sandbox(Account, Tenant, store=server.url) as sandbox:
+            await sandbox.entity(Tenant, "a").record([Event("e", date(2030, 1, 31), 5)])
             await sandbox.entity(Account, "a").bill(1, PAST)
             await sandbox.entity(Account, "b").bill(0, PAST)
         for arguments in (create, replace):
@@ -173,3 +175,5 @@ async def test_the_query_table_finds_overdue_accounts_on_postgres():
             server.sql(index)
             assert await select(server.url, query) == [("a",)]
         assert "is dropped" in await command(*drop)
+        await command(*of_map)
+        assert await select(server.url, "SELECT entry, cents FROM charges") == [("e", 5)]
