@@ -6,6 +6,7 @@
 package parti
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func ReasonOf(err error) string {
 }
 
 // EntityError is an expected error of an entity's method: nothing is saved, and the caller gets
-// the same error.
+// the same error. It may be wrapped, but a method that joins it with an unexpected error fails.
 type EntityError struct {
 	// Code is the name by which callers tell errors apart; in Python, the class name.
 	Code string `json:"error"`
@@ -134,10 +135,39 @@ func pauseText(err error) string {
 	return fmt.Sprintf("%.1000s", err.Error())
 }
 
+// expected returns the [*EntityError] or [RetryAfter] that an error is or wraps, or nil. A group, as
+// errors.Join returns, counts as its first member if all are expected, so that it cannot hide a bug.
+func expected(err error) (first error) {
+	switch wrapper := err.(type) {
+	case interface{ Unwrap() []error }:
+		for _, member := range wrapper.Unwrap() {
+			found := expected(member)
+			if found == nil {
+				return nil
+			}
+			first = cmp.Or(first, found)
+		}
+		return first
+	case interface{ As(any) bool }: // it decides itself what it stands for
+	case interface{ Unwrap() error }:
+		return expected(wrapper.Unwrap())
+	}
+	if raised, ok := errors.AsType[*EntityError](err); ok && raised.Code != "" {
+		return raised
+	}
+	if chosen, ok := errors.AsType[RetryAfter](err); ok {
+		return chosen
+	}
+	return nil
+}
+
 // pauseMs returns the pause that a reminder or tell has chosen with its error, or 0.
 func (l *line) pauseMs(err error) int64 {
-	var chosen RetryAfter
-	if !l.Due || !errors.As(err, &chosen) {
+	if err == nil || !l.Due {
+		return 0
+	}
+	chosen, ok := expected(err).(RetryAfter)
+	if !ok {
 		return 0
 	}
 	return (min(max(time.Duration(chosen), 1), retryAfterMax) + time.Millisecond - 1).Milliseconds()

@@ -124,6 +124,6 @@ func recovered(run func() error) (err error) {
 }
 
 func isExpected(err error) bool {
-	var raised *EntityError
-	return errors.As(err, &raised) && raised.Code != ""
+	_, ok := expected(err).(*EntityError)
+	return ok
 }
