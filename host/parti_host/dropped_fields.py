@@ -1,10 +1,14 @@
 """Decides whether a turn may drop saved fields that the application's code does not declare."""
 
+from typing import Final
+
 import msgspec
 
 from parti.entities._hosting import NewerFields, to_json
 from parti_host.kinds import RemoteKind
 from parti_host.lines import Line
+
+_ANYWHERE: Final = "**"  # the place of names that may be fields of any object, or keys
 
 
 def lost_field(known: NewerFields, kind: RemoteKind, line: Line) -> tuple[str, bytes] | None:
@@ -16,7 +20,9 @@ def lost_field(known: NewerFields, kind: RemoteKind, line: Line) -> tuple[str, b
     may_pass = bool(line.ok) or line.instead is not None
     for place, objects in (line.drops or {}).items():
         for name, raw in (field for one in objects for field in one.items()):
-            if line.ok and not known.is_declared(kind.name, kind.version, place, name):
+            if (line.ok or place == _ANYWHERE) and not known.is_declared(
+                kind.name, kind.version, place, name
+            ):
                 continue
             try:
                 is_default = known.has_default(kind.name, place, name, msgspec.json.decode(raw))

@@ -5,7 +5,7 @@ import json
 import pytest
 
 SAVED = {"at": {"floor": 1, "zone": "x", "key": 0}}
-NEWER = {"nested": {"at": ["floor", "zone"]}, "defaults": {"at": {"floor": 0}}}
+NEWER = {"nested": {"at": ["floor", "zone"], "**": ["note"]}, "defaults": {"at": {"floor": 0}}}
 OK = {"ok": 7, "state": {"at": {}}}
 DOUBTFUL = {"busy": "it replaces the object", "instead": OK}
 # An answer, the fields that it drops, and whether it must wait.
@@ -20,6 +20,11 @@ CASES = [
     (OK, {"floor": 1}, True),
     (OK, {"zone": "x"}, True),
 ]
+CASES = [(answer, {"at": [fields]}, waits) for answer, fields, waits in CASES] + [
+    (OK, {"**": [{"note": ""}]}, True),
+    (OK, {"**": [{"key": 0}]}, False),
+    (DOUBTFUL, {"at": [{"floor": 0}], "**": [{"key": 0}]}, False),
+]
 
 
 @pytest.mark.slow
@@ -32,11 +37,11 @@ async def test_a_turn_that_drops_a_set_field_runs_once_and_is_not_saved(box, app
     await box.restart()
     app.more = {}
     await box.restart()
-    for at, (answer, fields, waits) in enumerate(CASES):
+    for at, (answer, drops, waits) in enumerate(CASES):
         await send(key := str(at), {"ok": 0, "state": SAVED})
         app.seen.clear()
         for _ in range(3):
-            reply = await send(key, answer | {"drops": {"at": [fields]}})
+            reply = await send(key, answer | {"drops": drops})
             assert [*reply] == ["busy" if waits else "ok"], at
         state = json.loads((await store.load([("Log", key)]))["Log", key].data)
         assert (state, len(app.seen)) == (SAVED if waits else OK["state"], 1), at

@@ -17,6 +17,9 @@ export type Places = Map<string, Map<string, string | undefined>>;
 /** By place, the undeclared fields of each saved object that a turn has replaced. */
 export type Drops = Map<string, Fields[]>;
 
+/** The place of the names that may be fields of any object. */
+export const ANYWHERE = "**";
+
 // The manifest's size is limited. A field beyond these limits has no known default.
 const PLACES_MAX = 256;
 export const LISTED_DEFAULT_MAX = 256;
@@ -81,7 +84,8 @@ function declare(places: Places, place: string, name: string, value: unknown): v
   places.set(place, fields.set(name, isKnown && agrees ? json : undefined));
 }
 
-function below(place: string, step: string): string {
+/** Returns the place one step inside another. */
+export function below(place: string, step: string): string {
   return place ? `${place}.${step}` : step;
 }
 
@@ -110,7 +114,9 @@ export function describePlaces(places: Places): { nested?: object; defaults: obj
     nested: inner.length
       ? Object.fromEntries(inner.map(([at, x]) => [at, [...x.keys()]]))
       : undefined,
-    defaults: Object.fromEntries(inner.map(([at, each]) => [at, Object.fromEntries(known(each))])),
+    defaults: Object.fromEntries(
+      inner.flatMap(([at, x]) => (at === ANYWHERE ? [] : [[at, Object.fromEntries(known(x))]])),
+    ),
   };
 }
 

@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import type { Code } from "./entity.js";
+import { ANYWHERE } from "./places.js";
 import type { Answer, Line } from "./protocol.js";
 
 type Turn = Pick<Line, "kind" | "turn_id" | "args" | "state">;
@@ -25,8 +26,8 @@ export class Releases {
 
   /** Returns the answer that counts, if the code's answer depends on the fields that it drops. */
   judged(turn: Turn, code: Code, isStream: boolean, answer: Answer): Answer {
-    const isDoubtful = answer.ok === undefined;
     for (const [place, objects] of Object.entries(answer.drops ?? {})) {
+      const isDoubtful = answer.ok === undefined && place !== ANYWHERE;
       for (const [name, value] of objects.flatMap((each) => Object.entries(each))) {
         const declaring = this.#served.flatMap((kinds) => {
           const other = kinds.get(turn.kind);
@@ -41,10 +42,12 @@ export class Releases {
           answer.busy ??
           answer.failed ??
           `the turn is not saved, because it replaces the object with state.${place}.${name}, ` +
-            "which another release declares: deploy that release, or change or spread the object";
+            "which another release declares: deploy that release, or change or spread the object. " +
+            "To remove the field on purpose, give it the value undefined";
         if (isStream) return { failed: why };
         const saved = JSON.stringify({ [name]: value }).slice(1, -1);
-        this.#waiting.set(nameOf(turn), { busy: why, saved });
+        const isInState = JSON.stringify(turn.state).includes(saved); // or else in a map
+        this.#waiting.set(nameOf(turn), { busy: why, saved: isInState ? saved : "" });
         return { busy: why };
       }
     }

@@ -23,6 +23,8 @@ export interface Shape {
   /** The top-level fields. A schema shows only those that have a default. */
   fields: string[];
   places: Places;
+  /** The defaults, unless the state has a schema. */
+  plain?: Fields;
   load: (saved: Fields | null, warn: Warn) => Loaded;
   /** Returns the saved state as `convert` returns it, without what the new version has dropped. */
   upgrade: (saved: Fields, convert: (saved: Fields) => Fields) => Fields;
@@ -96,7 +98,7 @@ function plainShape(given: Fields): Shape {
     const [saved, deleted] = splitRemoved(stored);
     return { ...convert(saved), ...(deleted.length ? { [REMOVED_KEY]: deleted } : {}) };
   };
-  return { defaults: json, fields: [...declared], places, load, upgrade };
+  return { defaults: json, fields: [...declared], places, plain: defaults, load, upgrade };
 }
 
 /** Notes the undeclared fields of the objects that have left a state for another without them. */
@@ -106,7 +108,7 @@ function noteReplaced(holders: Nested[], left: Fields, places: Places, { drops }
     const [successor, place] = [valueAt(left, path), path.join(".")];
     if (successor === object || !isPlainObject(successor)) continue;
     const isLost = (key: string) =>
-      has(object, key) && !has(successor, key) && !places.get(place)?.has(key);
+      has(object, key) && !Object.hasOwn(successor, key) && !places.get(place)?.has(key);
     const lost = undeclared.filter(isLost).map((key) => [key, object[key]] as const);
     if (lost.length && !(present ??= objectsIn(left)).has(object)) {
       drop(drops, place, Object.fromEntries(lost));

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { z } from "zod";
-import { entity } from "../src/index.js";
+import { entity, type Kind, resumable } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
 import { captureLog } from "./support.js";
 
@@ -121,6 +121,115 @@ for (const [name, declared, saved, change, expected] of PLAIN) {
     assert.equal(await waits([newer, save], [{ recent: [], latest: { n: 0 } }, change]), expected);
   });
 }
+
+interface Item {
+  id: string;
+  n: number;
+  note?: string;
+  at?: { x: number; note?: string };
+}
+interface Cart {
+  list: Item[];
+  byId: Record<string, Item>;
+  last: Item | null;
+}
+type Edit = (c: { state: Cart }) => unknown;
+const CART: Cart = { list: [], byId: {}, last: null };
+
+const writeNotes: Edit = ({ state }) => {
+  const item = (id: string) => ({ id, n: 1, note: id, at: { x: 1, note: id } });
+  Object.assign(state, { list: ["a", "b"].map(item), byId: { a: item("a") }, last: item("c") });
+};
+/** Its source is no part of a method, so it stands for a caller too. */
+const unspelled: Edit = (c) => writeNotes(c);
+
+/** Returns whether an edit waits after another release has run. */
+async function editWaits(newer: Kind, edit: Edit): Promise<boolean> {
+  const sandbox = new Sandbox(newer);
+  await sandbox.entity(newer as Kind<{ run(): null }>, "a").run();
+  const Old = entity("Cart", { state: CART, turns: { edit }, shared: { read: (c) => c.state } });
+  sandbox.restart(Old);
+  const cart = sandbox.entity(Old, "a");
+  const before = await cart.read();
+  return cart.edit().then(
+    () => false,
+    async (error: unknown) => {
+      assert.match(String(error), /replaces the object with state\.[\w.*]+\.note/);
+      assert.deepEqual(await cart.read(), before);
+      return true;
+    },
+  );
+}
+
+const rebuild: Edit = ({ state: s }) => (s.list = s.list.map(({ id, n, at }) => ({ id, n, at })));
+const ITEMS: [name: string, edit: Edit, waits: boolean][] = [
+  ["rebuilds the items of an array", rebuild, true],
+  ["rebuilds one item", ({ state: s }) => (s.list[1] = { id: "b", n: 2, at: { x: 1 } }), true],
+  [
+    "replaces a dictionary's value",
+    (c) => (c.state.byId.a = { id: "a", n: 2, at: undefined }),
+    true,
+  ],
+  ["replaces an object inside an item", (c) => c.state.list.map((i) => (i.at = { x: 2 })), true],
+  ["replaces an object for null", (c) => (c.state.last = { id: "c", n: 2, at: undefined }), true],
+  ["edits", (c) => c.state.list.map((item) => item.n++), false],
+  ["spreads", ({ state: s }) => (s.list = s.list.map((item) => ({ ...item, n: 2 }))), false],
+  [
+    "filters and spreads",
+    ({ state: s }) => (s.list = s.list.slice(1).map((i) => ({ ...i }))),
+    false,
+  ],
+  ["clones", (c) => (c.state = structuredClone(c.state)), false],
+  ["adds", (c) => c.state.list.unshift({ id: "d", n: 1 }), false],
+  ["deletes", (c) => (c.state.list.pop(), (c.state.byId = {})), false],
+  ["moves", ({ state: s }) => s.list.push(...Object.values(s.byId), { id: "d", n: 1 }), false],
+  [
+    "names the field",
+    (c) => (c.state.last = { id: "c", n: 2, at: { x: 1 }, note: undefined }),
+    false,
+  ],
+];
+
+for (const [name, edit, expected] of ITEMS) {
+  test(`without a schema, older code that ${name} waits: ${expected}`, async () => {
+    const spelling = entity("Cart", { state: CART, turns: { run: writeNotes } });
+    assert.equal(await editWaits(spelling, edit), expected);
+    const silent = entity("Cart", { state: CART, turns: { run: unspelled } });
+    assert.equal(await editWaits(silent, edit), false); // an optional field of both releases
+  });
+}
+
+test("a release declares the field of an item in each way to spell it", async () => {
+  const spellings: ((c: unknown, x: Item & Record<string, unknown>) => unknown)[] = [
+    (_, x) => x.note?.length,
+    (_, { note }) => note,
+    (_, { note = "" }) => note,
+    // eslint-disable-next-line @typescript-eslint/dot-notation
+    (_, x) => x["note"],
+    resumable(async function* (_, x) {
+      yield await Promise.resolve(x.note);
+    }),
+  ];
+  for (const other of spellings) {
+    const newer = entity("Cart", { state: CART, turns: { run: unspelled, other } });
+    assert.ok(await editWaits(newer, rebuild), String(other));
+  }
+  const turns = { run: unspelled, add: (_: unknown, x: unknown) => x };
+  const args = { add: [z.object({ note: z.string() })] as [z.ZodType] };
+  assert.ok(await editWaits(entity("Cart", { state: CART, turns, args }), rebuild));
+});
+
+test("a newer release's schema tells older code without one whether a field is set", async () => {
+  for (const note of ["", "x"]) {
+    const item = z.object({ id: z.string(), n: z.number(), note: z.string().default("") });
+    const state = z.object({ list: z.array(item).default([]) });
+    const New = entity("Cart", {
+      state,
+      turns: { run: (c) => c.state.list.push({ id: "a", n: 1, note }) },
+    });
+    assert.equal(await editWaits(New, rebuild), note !== "");
+  }
+});
 
 test("code replaces its own optional field", async (t) => {
   captureLog(t);
