@@ -94,7 +94,7 @@ class RemoteKind:
         for method in entry.fan_out:
             self.methods[method].fan_out = True
         self.logs = entry.logs
-        self.maps: tuple[str, ...] = ()
+        self.maps = entry.maps
         self.upgrades = entry.upgrades
         self.intercepts = entry.intercepts
         self._fields = entry.fields
@@ -103,7 +103,7 @@ class RemoteKind:
         self._initial = state_fields(entry.version, b"null")
 
     def places(self) -> dict[str, Place]:
-        """Return the fields that the manifest lists. A log counts, because it may have been one."""
+        """Return the fields that the manifest lists. A log or map may have been one."""
         found = {
             at: Place({*self._fields.get(at, ())}, {**self._defaults.get(at, {})})
             for at in (*self._fields, *self._nested, *self._defaults)
@@ -112,8 +112,9 @@ class RemoteKind:
         for at, place in found.items():
             place.computed = {*self._nested.get(at, ())} - place.defaults.keys()
         if "" in found:
-            found[""].names.update(self.logs)
+            found[""].names.update(self.logs, self.maps)
             found[""].defaults.update({name: [] for name in self.logs})
+            found[""].defaults.update({name: {} for name in self.maps})
         return found
 
     def missing_functions(self, _after: int, /) -> list[str]:

@@ -6,7 +6,8 @@ the worker's credits limit those.
 
 from typing import Final
 
-PROTOCOLS: Final = (1, 2)  # 2 adds logs and resumable methods
+PROTOCOLS: Final = (1, 2, 3)  # 2 adds logs and resumable methods
+MAPS_PROTOCOL: Final = 3
 BATCH_MAX: Final = 1_024
 MANIFEST_BYTES_MAX: Final = 1 << 20
 REQUEST_BYTES_TARGET: Final = 4 << 20  # a request accepts no further line once it has this size

@@ -61,6 +61,9 @@ class Line(msgspec.Struct, frozen=True):
     erased: bool | None = None  # the same, together with its reminders and the tells to it
     append: dict[str, list[Raw]] | None = None  # new entries, by log
     drop_before: dict[str, int] | None = None
+    clear: list[str] | None = None  # maps
+    set: dict[str, dict[str, Raw]] | None = None  # values, by map and key
+    delete: dict[str, list[str]] | None = None  # keys, by map
     # By place, the undeclared fields of the saved objects that the turn has replaced.
     drops: dict[str, list[dict[str, Raw]]] | None = None
     instead: Line | None = None  # the answer that counts if all of those have their defaults
@@ -70,7 +73,7 @@ class Line(msgspec.Struct, frozen=True):
         """Whether it asks for something that only a turn may do."""
         state = self.state and bytes(self.state) != b"null"
         asked = (state, self.reminders, self.tells, self.append, self.drop_before)
-        return self.deleted or self.erased or any(asked)
+        return self.deleted or self.erased or any((*asked, self.clear, self.set, self.delete))
 
 
 _decode: Final = msgspec.json.Decoder(Line).decode

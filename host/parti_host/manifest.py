@@ -25,6 +25,7 @@ class KindEntry(msgspec.Struct, frozen=True):
     methods: dict[str, Mode]
     version: Annotated[int, Meta(ge=1, le=entity_limits.VERSION_MAX)] = 1
     logs: tuple[str, ...] = ()
+    maps: tuple[str, ...] = ()
     resumable: dict[str, Resumable] = {}
     fan_out: tuple[str, ...] = ()  # the subscriptions whose equal calls share their runs
     intercepts: bool = False  # it has interceptors, which must also see the retry of a call
@@ -90,7 +91,9 @@ def read_manifest(body: bytes) -> Manifest:
         # Protocol 1 lacks these fields: a host may ignore them, and acknowledge unsaved entries.
         if manifest.protocol == 1 and (entry.logs or entry.resumable):
             raise ValueError(f"{kind} has logs or resumable methods: say protocol 2, not 1")
-        _check_logs(kind, entry)
+        if manifest.protocol < limits.MAPS_PROTOCOL and entry.maps:
+            raise ValueError(f"{kind} has maps: say protocol 3, not {manifest.protocol}")
+        _check_logs_and_maps(kind, entry)
         _check_resumable(kind, entry)
         for name in entry.fan_out:
             if entry.methods.get(name) != "watch":
@@ -98,12 +101,14 @@ def read_manifest(body: bytes) -> Manifest:
     return manifest
 
 
-def _check_logs(kind: str, entry: KindEntry) -> None:
-    for name in entry.logs:
-        if entry.logs.count(checked_name(name, "name of a log")) > 1:
-            raise ValueError(f"{kind} lists the log {name!r} twice")
-    if entry.logs and entry.version == entity_limits.VERSION_MAX:
-        raise ValueError(f"{kind} has logs, so its version must be below {entry.version}")
+def _check_logs_and_maps(kind: str, entry: KindEntry) -> None:
+    for name in (names := entry.logs + entry.maps):
+        if names.count(checked_name(name, "name of a log or map")) > 1:
+            raise ValueError(f"{kind} lists the log or map {name!r} twice")
+        if "." in name and name in entry.maps:  # commands take `Kind.map` as one argument
+            raise ValueError(f"the map {name!r} of {kind} has a dot in its name: rename it")
+    if names and entry.version == entity_limits.VERSION_MAX:
+        raise ValueError(f"{kind} has logs or maps, so its version must be below {entry.version}")
 
 
 def _check_resumable(kind: str, entry: KindEntry) -> None:

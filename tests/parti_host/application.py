@@ -65,7 +65,7 @@ class Application:
         self.shared: dict[str, Method] = {"read": self.read, "chain": self.chain}
         self.convert: Method | None = None  # the built-in turn `|convert`
         self.modes: dict[str, str] = {}  # of methods that are no plain turns or shared methods
-        self.more: Line = {}  # further fields of the kind, which need protocol 2
+        self.more: Line = {}  # further fields of the kind, which need protocol 2 or 3
         self._server: asyncio.Server | None = None
         self._connections: dict[asyncio.Task[Any], asyncio.StreamWriter] = {}
 
@@ -122,7 +122,7 @@ class Application:
         digest = f"v{self.version}-{len(methods)}-{len(self.more)}"
         return {
             "private": self.is_private,
-            "protocol": 2 if self.more else 1,
+            "protocol": 3 if "maps" in self.more else 2 if self.more else 1,
             "digest": digest,
             "batch": self.batch,
             "kinds": kinds,

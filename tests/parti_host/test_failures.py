@@ -502,7 +502,10 @@ async def test_a_shared_method_cannot_change_the_state(box, app):
 @pytest.mark.parametrize(
     ("kinds", "cause"),
     [
-        ('{"A":{"methods":{}}},"protocol":3', "protocol 3"),
+        ('{"A":{"methods":{}}},"protocol":4', "protocol 4"),
+        ('{"A":{"methods":{},"maps":["a"]}},"protocol":2', "say protocol 3"),
+        ('{"A":{"methods":{},"logs":["a"],"maps":["a"]}},"protocol":3', "'a' twice"),
+        ('{"A":{"methods":{},"maps":["a.b"]}},"protocol":3', "has a dot"),
         ('{"A":{"methods":{},"logs":["a"]}}', "say protocol 2"),
         ('{"A":{"methods":{},"logs":["a","a"]}},"protocol":2', "'a' twice"),
         ('{"A":{"methods":{},"logs":["a"],"version":1073741824}},"protocol":2', "below 1073741824"),

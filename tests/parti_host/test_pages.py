@@ -15,6 +15,7 @@ from tests.manual.pages import DOCS, blocks, written
 from tests.manual.terminal import type_in
 from tests.parti_host.application import call
 from tests.parti_host.with_log import fetch, use_log
+from tests.parti_host.with_map import use_map
 from tests.parti_operator.children.sample_applications import variables
 from tests.parti_operator.defaults import cluster_spec
 from tests.programs import program
@@ -70,7 +71,7 @@ async def test_the_lines_about_logs_are_those_of_the_protocol(box, app):
     async def page(turn):
         return {"ok": (await fetch(turn, 0, 2)).body}
 
-    *_, manifest, request, entries, answer = examples()
+    manifest, request, entries, answer = examples()[3:7]
     assert read_manifest(json.dumps(manifest).encode()).kinds["Chat"].logs == ("lines",)
     use_log(app).shared["read"] = page
     await dictate(app, {"ok": 0, "append": answer["append"]})
@@ -79,3 +80,15 @@ async def test_the_lines_about_logs_are_those_of_the_protocol(box, app):
     await dictate(app, {"ok": 0})
     assert app.seen[-1].keys() >= request.keys()
     assert app.seen[-1]["logs"] == {"lines": {"first": 1, "end": 2}}
+
+
+async def test_the_lines_about_maps_are_those_of_the_protocol(box, app):
+    manifest, request, by_keys, page, entries, answer = examples()[7:]
+    assert read_manifest(json.dumps(manifest).encode()).kinds["Tenant"].maps == ("events",)
+    use_map(app)
+    await box.restart()
+    await dictate(app, answer)
+    found = [(await call(app.url, "Log.entries", "a", x)).body for x in (by_keys, page)]
+    assert found == [entries["entries"][:1], entries["entries"]]
+    assert app.seen[-1].keys() >= request.keys()
+    assert app.seen[-1]["maps"] == request["maps"]

@@ -7,7 +7,7 @@ without a transaction.
 
 import operator
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -146,6 +146,10 @@ class Logs:
     def advance(self, saved: SavedLogs, position: int) -> None:  # noqa: ARG002 - maps need it
         """Show a subscription later bounds, which preceded the change of maps at `position`."""
         self.saved = saved
+
+    def copy(self) -> Logs:
+        """Return a shared method's current view, for a run that may outlast that method."""
+        return replace(self)
 
     def close(self) -> None:
         """Release what is kept for a call that has ended. Copies of its context may outlive it."""

@@ -9,7 +9,7 @@ import itertools
 import operator
 import secrets
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple, Protocol, override
 
 from parti.entities import _limits as limits
@@ -58,6 +58,10 @@ class Source(Protocol):
 
     def release(self, before: int) -> None:
         """Stop keeping the changes before a position for this call."""
+        ...
+
+    def copy(self) -> Source:
+        """Return a source with the same view, which is closed separately."""
         ...
 
     def close(self) -> None:
@@ -204,6 +208,12 @@ class LogsAndMaps(Logs):
     def restart(self) -> None:
         """Forget what the call has read, so that a shared method's next run has the whole limit."""
         self.found, self.opened, self._touched, self._loaded_bytes = {}, {}, set(), 0
+
+    @override
+    def copy(self) -> LogsAndMaps:
+        other = replace(self, source=self.source.copy())
+        other.restart()
+        return other
 
     @override
     def close(self) -> None:

@@ -88,6 +88,9 @@ class TurnSource(_Queries):
     def release(self, before: int) -> None:
         """Do nothing, because a turn needs no saved changes."""
 
+    def copy(self) -> TurnSource:
+        return self
+
     def close(self) -> None:
         """Do nothing, for the same reason."""
 
@@ -98,7 +101,7 @@ class SharedSource(_Queries):
     It undoes later changes after each query, whose snapshot may include the latest turn.
     """
 
-    __slots__ = ("_is_closed",)
+    __slots__ = ("_is_closed", "_position")
 
     def __init__(self, common: Common, loaded: LoadedEntity) -> None:
         super().__init__(common, loaded)
@@ -117,7 +120,13 @@ class SharedSource(_Queries):
         return stored, {key: x is not None for one in later for key, x in one.before.items()}
 
     def release(self, before: int) -> None:
+        self._position = before
         self.common.map_changes.hold(self.loaded, self, before)
+
+    def copy(self) -> SharedSource:
+        other = SharedSource(self.common, self.loaded)
+        other.release(self._position)
+        return other
 
     def close(self) -> None:
         self._is_closed = True
