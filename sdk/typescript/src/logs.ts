@@ -1,14 +1,9 @@
 /** Logs: the lists of an entity whose entries are saved apart from its state. */
 
+import { answerField, countWritten, entryBytes, type EntryOptions } from "./entries.js";
+import { type Owner, READ_BYTES_MAX, ROW_BYTES, upgraded } from "./entries.js";
 import type { Entry, Line } from "./protocol.js";
-import { Transport } from "./transport.js";
 import { checkParsed, parseExactly, toJson, withinLimit } from "./values.js";
-
-const TURN_BYTES_MAX = 16 << 20;
-const READ_BYTES_MAX = 16 << 20;
-/** What each entry adds to those limits, besides its JSON. */
-const ROW_BYTES = 256;
-const READ_REFUSALS = [400, 403, 410, 413, 422, 503];
 
 /** A log as a shared method sees it. */
 export interface ReadonlyLog<T> {
@@ -33,10 +28,7 @@ export interface Log<T> extends ReadonlyLog<T> {
   dropBefore(position: number): void;
 }
 
-export interface LogOptions<T> {
-  /** Converts an entry that an older `version` of the kind appended, each time it is read. */
-  upgrade?: (saved: unknown, version: number) => T;
-}
+export type LogOptions<T> = EntryOptions<T>;
 
 /** The declaration of a log, which `log` returns. */
 export interface LogDefinition<T = unknown> {
@@ -47,23 +39,6 @@ export interface LogDefinition<T = unknown> {
 export function log<T>(options: LogOptions<T> = {}): LogDefinition<T> {
   return { "~log": options };
 }
-
-/** @internal The run of a method, as its logs need it. */
-export interface Owner {
-  readonly line: Line;
-  readonly title: string;
-  readonly running: boolean;
-  readonly leftMs: number;
-  readonly signal: AbortSignal;
-  readonly code: { version: number } | undefined;
-  readonly environment: { fetchEntries: Fetch };
-  /** The size of the entries that the turn has appended to all logs. */
-  appendedBytes: number;
-  requireTurn(what: string): void;
-}
-
-/** @internal Returns the JSON `{"entries":[...]}` of saved entries within the bounds of a line. */
-export type Fetch = (c: Owner, name: string, start: number, limit: number) => Promise<string>;
 
 /** @internal A log as one run of a method sees it. It collects the changes of a turn. */
 export class OpenLog implements Log<unknown> {
@@ -105,14 +80,8 @@ export class OpenLog implements Log<unknown> {
       const name = `${this.#title}[${this.end + index}]`;
       return withinLimit(toJson(entry, name), `entry ${name}`);
     });
-    // The host saves each entry as an object whose only field has the log's name.
-    const wrapping = texts.length * Buffer.byteLength(`{"${this.#name}":}`);
-    const total = this.#c.appendedBytes + sizeOf(texts) + wrapping;
-    if (total > TURN_BYTES_MAX) {
-      const problem = `the entries of a turn exceed ${TURN_BYTES_MAX} bytes`;
-      throw new RangeError(`cannot append to ${this.#title}: ${problem}`);
-    }
-    this.#c.appendedBytes = total;
+    const bytes = texts.reduce((sum, text) => sum + entryBytes(this.#name, text) + ROW_BYTES, 0);
+    countWritten(this.#c, bytes, `append to ${this.#title}`);
     for (const text of texts) this.#appended.push(text);
   };
 
@@ -143,16 +112,14 @@ export class OpenLog implements Log<unknown> {
 
   /** Returns the fields that a turn's answer has for these logs, each after a comma. */
   static changes(logs: readonly OpenLog[]): string {
-    const field = (title: string, valueOf: (each: OpenLog) => string | false) => {
-      const pairs = logs.flatMap((each) => {
-        const value = valueOf(each);
-        return value ? [`${JSON.stringify(each.#name)}:${value}`] : [];
-      });
-      return pairs.length ? `,"${title}":{${pairs.join()}}` : "";
-    };
+    const field = (title: string, valueOf: (each: OpenLog) => string) =>
+      answerField(
+        title,
+        logs.map((each) => [each.#name, valueOf(each)]),
+      );
     return (
-      field("append", (each) => each.#appended.length > 0 && `[${each.#appended.join()}]`) +
-      field("drop_before", (each) => each.#first > each.#saved.first && String(each.#first))
+      field("append", (each) => (each.#appended.length ? `[${each.#appended.join()}]` : "")) +
+      field("drop_before", (each) => (each.#first > each.#saved.first ? String(each.#first) : ""))
     );
   }
 
@@ -171,13 +138,13 @@ export class OpenLog implements Log<unknown> {
   }
 
   async #fetch(start: number, count: number, knownBytes: number): Promise<unknown[]> {
-    const json = await this.#c.environment.fetchEntries(this.#c, this.#name, start, count);
+    const read = { log: this.#name, start, limit: count };
+    const json = await this.#c.environment.fetchEntries(this.#c, read);
     this.#checkRead(knownBytes + Buffer.byteLength(json));
     const { value: body, suspect } = parseExactly(json);
-    const [{ upgrade }, current] = [this.#options, this.#c.code?.version ?? 1];
-    return (body as { entries: Entry[] }).entries.map(({ version, value }, index) => {
-      if (suspect) checkParsed(value, `${this.#title}[${start + index}]`);
-      return upgrade && version < current ? upgrade(value, version) : value;
+    return (body as { entries: Entry[] }).entries.map((entry, index) => {
+      if (suspect) checkParsed(entry.value, `${this.#title}[${start + index}]`);
+      return upgraded(this.#c, this.#options, entry);
     });
   }
 
@@ -191,17 +158,3 @@ export class OpenLog implements Log<unknown> {
 function sizeOf(texts: readonly string[]): number {
   return texts.reduce((sum, text) => sum + Buffer.byteLength(text) + ROW_BYTES, 0);
 }
-
-/** The connections to the host's listener, whose port changes when the host attaches again. */
-let listener: { origin: string; transport: Transport } | undefined;
-
-/** @internal Reads entries at the URL that the host has put into the line. */
-export const fetchFromHost: Fetch = async (c, name, start, limit) => {
-  const { origin, pathname: path, searchParams } = new URL(c.line.read ?? "");
-  if (listener?.origin !== origin) listener = { origin, transport: new Transport(origin) };
-  const query = { ...Object.fromEntries(searchParams), log: name, start, limit };
-  const rules = { accept: READ_REFUSALS, repeatable: true, timeoutMs: c.leftMs, signal: c.signal };
-  const { status, body } = await listener.transport.fetch({ method: "GET", path, query, ...rules });
-  if (status === 200) return body.toString();
-  throw new Error(`cannot read ${c.line.kind}.${name}: ${body.toString().trim()}`);
-};

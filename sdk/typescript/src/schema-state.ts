@@ -30,6 +30,8 @@ export interface Losses {
   drops: Drops;
   /** Set if the turn must not be saved unless all of them are known to have their defaults. */
   refusal?: string;
+  /** The values of maps, to which the turn may have moved objects with their fields. */
+  inMaps?: unknown[];
 }
 
 export const UNREAD =
@@ -96,7 +98,10 @@ export function loadWithSchema(schema: Schema, places: Places, saved: Fields, wa
     const json = changedStateToJson(left);
     if (!differences.length && isReadAs(left, schema, json)) return json;
     if (assigned[0] !== undefined) throw overwritten(assigned[0]);
-    const nested = differences.filter(({ holder }) => holder !== state);
+    const moved = objectsIn(losses.inMaps);
+    const nested = differences.filter(
+      ({ holder, isUnknown }) => holder !== state && !(isUnknown && moved.has(holder)),
+    );
     const lost = before ? withReplacedObject(nested, before, objectsIn(left)) : [];
     const located = lost.length ? locate(input, places) : undefined;
     for (const { source, name, key, given, isUnknown } of lost) {

@@ -52,8 +52,8 @@ export function isStateData(value: unknown): boolean {
 }
 
 /** Like `stateToJson`, but throws a RangeError early for a state that is far too large to save. */
-export function changedStateToJson(state: unknown): string {
-  return checkedJson(state, "state", "state", EXAMINED_BYTES_MAX);
+export function changedStateToJson(state: unknown, name = "state"): string {
+  return checkedJson(state, name, "state", EXAMINED_BYTES_MAX);
 }
 
 function checkedJson(value: unknown, name: string, rules: Rules, roomBytes = Infinity): string {
@@ -228,7 +228,12 @@ export function checkedKey(key: string): string {
   return checkedText(key, "the key of an entity", KEY_BYTES_MAX);
 }
 
-/** Returns the name of a kind, method, log or reminder. Throws a TypeError if it cannot be stored. */
+/** Returns the key of an entry in a map. Throws a TypeError if it cannot be stored. */
+export function checkedMapKey(key: string): string {
+  return checkedText(key, "the key of a map", NAME_BYTES_MAX);
+}
+
+/** Returns the name of a kind, or of a part of it. Throws a TypeError if it cannot be stored. */
 export function checkedName(name: string, of: string): string {
   return checkedText(name, `the name of a ${of}`, NAME_BYTES_MAX);
 }

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { defaultClient } from "../src/client.js";
 import { Dispatcher, parseLine } from "../src/dispatcher.js";
 import { entity, intercepted, type Interceptor } from "../src/index.js";
-import { fetchFromHost } from "../src/logs.js";
+import { fetchFromHost } from "../src/entries.js";
 import { captureLog, until } from "./support.js";
 
 const Box = entity("Box", {

@@ -1,14 +1,12 @@
 // Generated releases: old code edits what new code has saved, and new code reads the result. The
-// truth is the new code's plain state with the same edits. PARTI_SEED replays one seed.
+// truth is the new code's plain state with the same edits. PARTI_SEED is a seed or a range A-B.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { entity, type PartiError, type Schema } from "../src/index.js";
 import { Sandbox } from "../src/testing.js";
-import { captureLog } from "./support.js";
-
-const SEEDS = process.env.PARTI_SEED ? [Number(process.env.PARTI_SEED)] : [...Array(400).keys()];
+import { captureLog, SEEDS } from "./support.js";
 
 interface Item {
   name: string;

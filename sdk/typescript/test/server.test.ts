@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
-import { entity, handler, type Kind, log, resumable } from "../src/index.js";
+import { entity, handler, type Kind, log, map, resumable } from "../src/index.js";
 import { AS_HOST, captureLog, listen } from "./support.js";
 
 const events = new EventEmitter();
@@ -126,7 +126,7 @@ test("the manifest lists short defaults, and whether a version converts", async 
   assert.equal((await described(converting)).kinds.A.upgrades, true);
 });
 
-test("the manifest has protocol 2 only for logs and resumable turns", async (t) => {
+test("the manifest has protocol 2 only for logs and resumable turns, and 3 for maps", async (t) => {
   const Resuming = entity("Other", { state: {}, turns: { a: resumable(async function* () {}) } });
   const protocolOf = async (...kinds: Kind[]) => {
     const response = await manifest(await listen(t, handler(...kinds)));
@@ -136,8 +136,9 @@ test("the manifest has protocol 2 only for logs and resumable turns", async (t) 
     await protocolOf(Gate),
     await protocolOf(Reading),
     await protocolOf(Gate, Resuming),
+    await protocolOf(entity("Mapping", { state: {}, maps: { a: map() } }), Resuming),
   ];
-  assert.deepEqual(found, [1, 2, 2]);
+  assert.deepEqual(found, [1, 2, 2, 3]);
 });
 
 test("a refused read, a rounded entry and a missing turn id fail their turn", async (t) => {
