@@ -23,7 +23,7 @@ import (
 //	}
 //
 // The fields then follow the struct through edits, moves and copies, and a struct that the code
-// constructs has none. They are saved in states and logs, and left out of arguments and results.
+// constructs has none. They are saved in states, logs and maps, and left out of arguments and results.
 type Extra struct {
 	fields string // a JSON object, or empty; a string keeps the struct comparable
 }
@@ -43,6 +43,13 @@ type record struct {
 	saved   string  // its JSON as it was loaded
 	unknown fields  // its own fields in saved that this code does not declare
 	match   *record // the same struct before or after the turn, or nil
+}
+
+// document is a value that is saved as one JSON text: a state, or an entry.
+type document struct {
+	pointer any
+	data    json.RawMessage
+	at      record // its position, if it is the value of a map
 }
 
 // walker visits the structs of a value together with their JSON, outer ones first. The order depends
@@ -174,8 +181,11 @@ func extraOf(v reflect.Value) *Extra {
 // noteUnknown returns the structs of *pointer, which was decoded from data, with their unknown
 // fields. It also stores those in each Extra.
 func noteUnknown(pointer any, data json.RawMessage) []*record {
-	v := reflect.ValueOf(pointer).Elem()
-	records, next := recordsOf(v, withExponents(v, show(pointer))), 0
+	return noteUnknownAt(pointer, data, record{})
+}
+
+func noteUnknownAt(pointer any, data json.RawMessage, at record) []*record {
+	records, next := document{pointer, jsonOf(pointer), at}.records(), 0
 	walker{writes: true, visit: func(_ *record, v reflect.Value, data json.RawMessage) fields {
 		r, shape := records[next], shapeOf(v.Type())
 		next++
@@ -186,49 +196,73 @@ func noteUnknown(pointer any, data json.RawMessage) []*record {
 			r.extra = *extra
 		}
 		return nil
-	}}.walk(v, data, record{})
+	}}.walk(reflect.ValueOf(pointer), data, at)
 	return records
 }
 
-// recordsOf returns the structs of a value whose JSON is data.
-func recordsOf(v reflect.Value, data json.RawMessage) (records []*record) {
+// jsonOf returns the JSON that encode returns for a valid value.
+func jsonOf(pointer any) json.RawMessage {
+	return withExponents(reflect.ValueOf(pointer).Elem(), show(pointer))
+}
+
+// records returns the structs of a document.
+func (d document) records() (records []*record) {
 	walker{visit: func(r *record, v reflect.Value, data json.RawMessage) fields {
 		r.known, records = string(data), append(records, r)
 		if extra := extraOf(v); extra != nil {
 			r.extra = *extra
 		}
 		return nil
-	}}.walk(v, data, record{})
+	}}.walk(reflect.ValueOf(d.pointer), d.data, d.at)
+	return records
+}
+
+// below makes the outermost structs of a map's value part of a state, and returns the structs.
+func below(state *record, records []*record) []*record {
+	for _, r := range records {
+		r.parent = cmp.Or(r.parent, state)
+	}
 	return records
 }
 
 // withUnknown adds the unknown fields of the structs in *pointer to its JSON, data. It also
 // returns those that would lose such fields. The argument before lists the structs of the
 // loaded state, or is nil if they had no unknown fields. The argument appends is true if the turn
-// appended to a log, which may have taken a struct out of the state.
-func withUnknown(pointer any, data json.RawMessage, before []*record, appends bool) (_ json.RawMessage, lost replacement) {
-	v := reflect.ValueOf(pointer).Elem()
-	if before == nil && !(mayHaveExtra(v.Type()) && hasExtra(v)) {
+// appended to a log, which may have taken a struct out of the state. The values of maps count as
+// parts of the state, and get their unknown fields too.
+func withUnknown(pointer any, data json.RawMessage, before []*record, appends bool, values ...*document) (_ json.RawMessage, lost replacement) {
+	own := document{pointer: pointer, data: data}
+	if before == nil && !own.hasExtra() && !slices.ContainsFunc(values, (*document).hasExtra) {
 		return data, nil
 	}
-	after, next := recordsOf(v, data), 0
+	after, next := own.records(), 0
+	for _, value := range values {
+		after = append(after, below(after[0], value.records())...)
+	}
 	if before != nil {
 		matchRecords(before, after)
 		// The outermost struct always keeps its fields.
 		lost = replaced(before[1:], after[1:], appends)
 	}
-	merged := walker{visit: func(_ *record, v reflect.Value, _ json.RawMessage) fields {
+	merge := walker{visit: func(_ *record, v reflect.Value, _ json.RawMessage) fields {
 		r := after[next]
 		next++
 		if extra := extraOf(v); extra != nil && (r.parent != nil || r.match == nil) {
 			return objectOf(json.RawMessage(extra.fields))
 		}
 		return cmp.Or(r.match, r).unknown
-	}}.walk(v, data, record{})
-	if merged == nil {
-		return data, lost
+	}}
+	for _, d := range append([]*document{&own}, values...) {
+		if merged := merge.walk(reflect.ValueOf(d.pointer), d.data, d.at); merged != nil {
+			d.data = merged
+		}
 	}
-	return merged, lost
+	return own.data, lost
+}
+
+func (d *document) hasExtra() bool {
+	v := reflect.ValueOf(d.pointer).Elem()
+	return mayHaveExtra(v.Type()) && hasExtra(v)
 }
 
 // hasExtra reports whether any Extra in a value holds fields.

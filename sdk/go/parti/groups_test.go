@@ -12,7 +12,9 @@ import (
 
 func TestAGroupIsExpectedOnlyIfAllOfItsErrorsAre(t *testing.T) {
 	soldOut, later, bug := parti.NewEntityError("SoldOut"), parti.RetryAfter(time.Hour), errors.New("a bug")
-	passOn := func(ctx context.Context, _ parti.Invocation, next func(context.Context) error) error { return next(ctx) }
+	passOn := func(ctx context.Context, _ parti.Invocation, next func(context.Context) error) error {
+		return next(ctx)
+	}
 	for name, c := range map[string]struct{ returned, counts error }{
 		"wrapped":            {fmt.Errorf("selling: %w", soldOut), soldOut},
 		"joined with nil":    {errors.Join(nil, soldOut), soldOut},

@@ -3,21 +3,10 @@ package parti
 // This file has logs: the lists of an entity whose entries are saved apart from its state.
 
 import (
-	"bytes"
-	"context"
+	"cmp"
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/url"
 	"reflect"
-	"slices"
-	"strconv"
-)
-
-const (
-	turnBytesMax = 16 << 20
-	readBytesMax = 16 << 20
-	rowBytes     = 256 // what each entry adds to those limits, besides its JSON
 )
 
 // Log is a list of entries of the type E that each entity of a kind has. Its length does not slow a
@@ -30,11 +19,7 @@ type Log[E any] struct {
 // NewLog adds a log to a kind. If a saved state has a slice of that name, its items become the
 // first entries. NewLog panics if JSON would lose a field of E.
 func NewLog[E, S any](kind *Kind[S], name string) *Log[E] {
-	must(checkText(name, "the name of a log", nameBytesMax))
-	if slices.Contains(kind.logs, name) || shapeOf(reflect.TypeFor[S]()).field(name) != nil {
-		panic(fmt.Sprintf("parti: the log %q of %s is defined twice, or is also a field of the state", name, kind.name))
-	}
-	mustKeep[E](kind.name + "." + name + ": entry")
+	checkEntries[E](kind, "log", name)
 	kind.logs = append(kind.logs, name)
 	return &Log[E]{kind: kind.name, name: name}
 }
@@ -59,11 +44,8 @@ func (l *Log[E]) Append(t AnyTurn, entries ...E) (position int) {
 	texts, err := l.encode(entries, position)
 	in := t.recorder()
 	in.record(err, func() {
-		// The host saves each entry as an object whose only field has the log's name.
-		in.appendedBytes += sizeOf(texts) + len(texts)*len(`{"":}`+l.name)
-		if in.appendedBytes > turnBytesMax && in.fault == nil {
-			in.fault = fmt.Errorf("cannot append to %s: the entries of a turn exceed %d bytes", l.title(), turnBytesMax)
-		}
+		size := sizeOf(texts) + len(texts)*entryBytes(l.name, nil)
+		in.fault = cmp.Or(in.fault, in.countWritten(size, "append to", l.title()))
 		view := in.logs[l.name]
 		position, view.appended = view.end(), append(view.appended, texts...)
 		in.logs[l.name] = view
@@ -132,7 +114,7 @@ func (l *Log[E]) fetch(in *invocation, view logView, start, limit int) (found []
 		return nil, fmt.Errorf("this read exceeds %d bytes: read it in pages, with a limit", readBytesMax)
 	}
 	for _, text := range own {
-		found = append(found, entry{in.version(), text})
+		found = append(found, entry{Version: in.version(), Value: text})
 	}
 	return found, err
 }
@@ -170,17 +152,8 @@ func (l *Log[E]) encode(entries []E, position int) (texts []json.RawMessage, err
 
 // decode reads an entry as a shared method's state is read.
 func (l *Log[E]) decode(data json.RawMessage, position int) (value E, err error) {
-	var probe E
-	if json.Unmarshal(data, &probe) == nil && bytes.Equal(show(&probe), data) {
-		return probe, nil // the usual case: this code appended it
-	}
-	var reader stateReader
-	known := reader.known(reflect.TypeFor[E](), data, nil, l.title()+"[*]")
-	for _, path := range reader.unknown {
-		warnOnce("this code does not read a field of saved entries; if it was renamed, use WithUpgrade", path)
-	}
-	err = decode(known, &value, l.title()+indexStep(position), false)
-	if err == nil && reader.unknown != nil && mayHaveExtra(reflect.TypeFor[E]()) {
+	hasUnknown, err := decodeEntry(data, &value, l.title(), indexStep(position), false)
+	if err == nil && hasUnknown && mayHaveExtra(reflect.TypeFor[E]()) {
 		noteUnknown(&value, data)
 	}
 	return value, err
@@ -190,12 +163,6 @@ func (l *Log[E]) decode(data json.RawMessage, position int) (value E, err error)
 type bounds struct {
 	First int `json:"first"`
 	End   int `json:"end"`
-}
-
-// entry is a saved entry, with the version of the code that appended it.
-type entry struct {
-	Version int             `json:"version"`
-	Value   json.RawMessage `json:"value"`
 }
 
 // logView is a log with the changes of one turn.
@@ -226,43 +193,9 @@ func (in *invocation) addLogChanges(done *answer) {
 	}
 }
 
-// with sets a key of a map, which it creates if it is nil, and returns the map.
-func with[K comparable, V any](all map[K]V, key K, value V) map[K]V {
-	if all == nil {
-		all = map[K]V{}
-	}
-	all[key] = value
-	return all
-}
-
 func sizeOf(texts []json.RawMessage) (size int) {
 	for _, text := range texts {
 		size += len(text) + rowBytes
 	}
 	return size
-}
-
-// readLog reads entries at the URL that the host has put into a line.
-func (c *Client) readLog(ctx context.Context, l *line, name string, start, limit int) ([]entry, error) {
-	address, err := url.Parse(l.Read)
-	if err != nil {
-		return nil, err
-	}
-	host, query := *c.transport, address.Query()
-	host.url, host.pool = address.Scheme+"://"+address.Host, host.hostPool
-	query.Set("log", name)
-	query.Set("start", strconv.Itoa(start))
-	query.Set("limit", strconv.Itoa(limit))
-	refusals := []int{http.StatusBadRequest, http.StatusForbidden, http.StatusGone,
-		http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity, http.StatusServiceUnavailable}
-	got, err := host.do(ctx, request{method: "GET", path: address.Path, query: query, accept: refusals, repeatable: true})
-	if err != nil {
-		return nil, err
-	}
-	if got.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s", bytes.TrimSpace(got.data))
-	}
-	var body struct{ Entries []entry }
-	err = json.Unmarshal(got.data, &body)
-	return body.Entries, err
 }

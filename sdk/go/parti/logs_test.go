@@ -317,11 +317,13 @@ func TestTheAttemptsOfAReminderShareATurnIDAndItsRunsDoNot(t *testing.T) {
 	equal(t, []any{len(ids), ids[0] == ids[1], ids[1] == ids[2]}, []any{3, true, false})
 }
 
-func TestTheManifestHasProtocol2OnlyForLogsAndResumableTurns(t *testing.T) {
+func TestTheManifestHasProtocol2OnlyForLogsAndResumableTurnsAnd3ForMaps(t *testing.T) {
 	logged, resumable := parti.NewKind[State]("A"), parti.NewKind[State]("B")
 	parti.NewLog[int](logged, "lines")
+	mapped := parti.NewKind[State]("C")
+	parti.NewMap[int](mapped, "items")
 	parti.NewResumable(resumable, "a", func(turn, none, func(int) error) error { return nil }, nil)
-	for kind, want := range map[parti.AnyKind]string{gauge: `"protocol":1`, logged: `"protocol":2`, resumable: `"protocol":2`} {
+	for kind, want := range map[parti.AnyKind]string{gauge: `"protocol":1`, logged: `"protocol":2`, resumable: `"protocol":2`, mapped: `"protocol":3`} {
 		response := httptest.NewRecorder()
 		hosted(kind).ServeHTTP(response, httptest.NewRequest("GET", "/parti/manifest", nil))
 		contains(t, response.Body.String(), want)

@@ -35,6 +35,8 @@ type backend interface {
 	cancel(context.Context, call) (bool, error)
 	// readLog returns saved entries within the bounds of a line.
 	readLog(ctx context.Context, l *line, name string, start, limit int) ([]entry, error)
+	// readMap returns saved entries as the call of a line sees them.
+	readMap(ctx context.Context, l *line, read mapRead) ([]entry, error)
 }
 
 func invocationOf(ctx context.Context) *invocation {

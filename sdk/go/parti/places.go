@@ -55,6 +55,22 @@ func places(state reflect.Type, defaults json.RawMessage) (map[string][]string, 
 	return names, values
 }
 
+// addPlacesOfMaps describes the values of each map as if it were a field of the state.
+func (c *code) addPlacesOfMaps() {
+	for name, m := range c.maps {
+		if !holdsStructs(m.valueType) {
+			continue
+		}
+		names, defaults := places(m.valueType, nil)
+		for path, each := range names {
+			c.fields[strings.TrimSuffix(name+"."+path, ".")] = each
+		}
+		for path, each := range defaults {
+			c.fieldDefaults[strings.TrimSuffix(name+"."+path, ".")] = each
+		}
+	}
+}
+
 // repeats reports whether a path has a step, as those of a recursive type do.
 func repeats(path, step string) bool { return strings.Contains("."+path+".", "."+step+".") }
 

@@ -1,7 +1,7 @@
 package parti_test
 
 // Generated releases: old code edits what new code has saved, and new code reads the result. The
-// truth is a state of the new structs with the same edits. PARTI_SEED replays one seed.
+// truth is a state of the new structs with the same edits. PARTI_SEED is a seed or a range A-B.
 
 import (
 	"encoding/json"
@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -109,11 +108,11 @@ func convert[To any](t *testing.T, from any) (to To) {
 }
 
 func seeds(yield func(uint64) bool) {
-	if seed, err := strconv.ParseUint(os.Getenv("PARTI_SEED"), 10, 64); err == nil {
-		yield(seed)
-		return
+	first, last := uint64(0), uint64(399)
+	if count, _ := fmt.Sscanf(os.Getenv("PARTI_SEED"), "%d-%d", &first, &last); count == 1 {
+		last = first
 	}
-	for seed := uint64(0); seed < 400 && yield(seed); seed++ {
+	for seed := first; seed <= last && yield(seed); seed++ {
 	}
 }
 

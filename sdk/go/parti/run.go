@@ -73,7 +73,12 @@ func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner
 		}
 		in.addLogChanges(&done)
 		var lost replacement
-		if done.State, lost, err = encodeState(&t.State, before, kind, len(done.Append) > 0); err != nil {
+		if len(kind.maps) > 0 {
+			lost, err = t.encodeWithMaps(&done, before)
+		} else {
+			done.State, lost, err = encodeState(&t.State, before, kind, len(done.Append) > 0)
+		}
+		if err != nil {
 			return answer{}, err
 		}
 		if string(done.State) == string(t.blank) {
@@ -86,6 +91,30 @@ func turnOf[S, A, R any](kind *Kind[S], run func(*Turn[S], A) (R, error)) runner
 		}
 		return done, err
 	}
+}
+
+// encodeWithMaps puts the state and the changes of maps into an answer. They are encoded together,
+// because a struct may have moved between them with its unknown fields.
+func (t *Turn[S]) encodeWithMaps(done *answer, before stored) (lost replacement, err error) {
+	values, err := t.finalValues()
+	if err != nil {
+		return nil, err
+	}
+	if before.records == nil && t.hasUnknownEntries() {
+		loaded, _, _ := t.kind.load(t.line, true)
+		before.records = document{pointer: &loaded, data: jsonOf(&loaded)}.records()
+	}
+	if before.records != nil {
+		before.records = t.withFetched(before.records)
+	}
+	documents := make([]*document, len(values))
+	for index, value := range values {
+		documents[index] = &value.document
+	}
+	if done.State, lost, err = encodeState(&t.State, before, t.kind, len(done.Append) > 0, documents...); err != nil {
+		return nil, err
+	}
+	return lost, t.addMapChanges(done, values)
 }
 
 func sharedOf[S, A, R any](kind *Kind[S], run func(*Shared[S], A) (R, error)) runner {
@@ -102,14 +131,24 @@ func sharedOf[S, A, R any](kind *Kind[S], run func(*Shared[S], A) (R, error)) ru
 		if err != nil {
 			return done, err
 		}
-		if string(show(&s.State)) != string(before) {
-			// The JSON of an unchanged state may differ, as that of a set does.
-			var original S
-			if json.Unmarshal(before, &original) != nil || differ(reflect.ValueOf(s.State), reflect.ValueOf(original), saved) != nil {
-				return done, errors.New("the method is shared and changed the state: change it in a turn")
-			}
+		if !hasJSON(&s.State, before) {
+			return done, errors.New("the method is shared and changed the state: change it in a turn")
+		}
+		if err = in.checkValuesUnchanged(); err != nil {
+			return done, err
 		}
 		done.OK, err = encode(&result, "result", sent)
 		return done, err
 	}
+}
+
+// hasJSON reports whether *pointer still has the value that was written as data.
+func hasJSON(pointer any, data json.RawMessage) bool {
+	if string(show(pointer)) == string(data) {
+		return true
+	}
+	// The JSON of an unchanged value may differ, as that of a set does.
+	v := reflect.ValueOf(pointer).Elem()
+	original := reflect.New(v.Type())
+	return json.Unmarshal(data, original.Interface()) == nil && differ(v, original.Elem(), saved) == nil
 }

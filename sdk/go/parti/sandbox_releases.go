@@ -43,6 +43,9 @@ func (r *releases) judged(l *line, what tell, done answer) answer {
 				}
 				if done.Busy != "" {
 					saved := slices.Concat(show(name), []byte(":"), value)
+					if !bytes.Contains(l.State, saved) {
+						saved = nil // it is in a map
+					}
 					r.waiting = with(r.waiting, l.TurnID+string(what.Args), waitingTurn{done.Busy, saved})
 				}
 				return answer{Busy: done.Busy, Failed: done.Failed}

@@ -64,12 +64,12 @@ func decodeKnown(data, defaults json.RawMessage, pointer any, name string, whole
 
 // encodeState returns the JSON of a state, with the unknown data of the state that was read. It also
 // returns the structs whose unknown data that JSON lacks.
-func encodeState[S any](state *S, before stored, kind *Kind[S], appends bool) (json.RawMessage, replacement, error) {
+func encodeState[S any](state *S, before stored, kind *Kind[S], appends bool, values ...*document) (json.RawMessage, replacement, error) {
 	known, read, err := encodeAndRead(state, "state", saved)
 	if err != nil {
 		return nil, nil, err
 	}
-	data, lost := withUnknown(state, known, before.records, appends)
+	data, lost := withUnknown(state, known, before.records, appends, values...)
 	if isPlain(reflect.TypeFor[S]()) {
 		return data, lost, nil
 	}
