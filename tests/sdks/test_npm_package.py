@@ -28,14 +28,15 @@ const Counter = entity("Counter", { state: { n: 0 }, turns: { add: (c) => ++c.st
 const added = new Sandbox(Counter).entity(Counter, "a").add();
 """
 DECLARED = """
-import { entity, log } from "parti";
+import { entity, log, map } from "parti";
 import { z } from "zod";
 export const Shelf = entity("Shelf", {
   state: { items: [] as { name: string }[] },
   logs: { sold: log<{ name: string }>() },
+  maps: { prices: map<{ cents: number }>() },
   turns: { add: (c, name: string, count: number) => c.state.items.push({ name }) + count },
   shared: { all: (c) => c.state, items: (c) => c.state.items, sold: (c) => c.logs.sold.read(0) },
-  watches: { first: (c) => c.state.items[0] },
+  watches: { first: (c) => c.state.items[0], price: (c, x: string) => c.maps.prices.get(x) },
   args: { add: [z.string(), z.number().default(1)] },
 });
 """

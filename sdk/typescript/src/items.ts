@@ -34,11 +34,18 @@ export function spelledNames(functions: readonly object[]): string[] {
 export class Items {
   readonly #given: Fields[] = [];
   readonly #placesOfGiven: (string | undefined)[] = [];
+  /** The objects of a state with a schema, which protects them itself. They are not new. */
+  #inSchema?: Set<Fields>;
 
   constructor(private readonly shape: Pick<Shape, "fields" | "places" | "plain">) {}
 
   addState(state: Fields): void {
-    if (this.shape.plain) this.#visitState(state, "", this.#add);
+    const { plain, places } = this.shape;
+    if (plain) this.#visitState(state, "", this.#add);
+    else if (places.has(ANYWHERE)) {
+      const known = (this.#inSchema = new Set());
+      this.#visitState(state, undefined, (object) => known.add(object));
+    }
   }
 
   /** Adds the value of a map. */
@@ -63,6 +70,7 @@ export class Items {
     if (this.#given.every((item, index) => left[index] === item)) return;
     const [before, after] = [new Set(this.#given), new Set(left)];
     const [gone, made] = [before.difference(after), after.difference(before)];
+    for (const object of this.#inSchema ?? []) made.delete(object);
     removeCopies(gone, made);
     const [goneWith, madeWith] = [countKeys(gone), countKeys(made)];
     const listed = new Set<string>();

@@ -218,3 +218,9 @@ test("a map needs a name of its own", () => {
   assert.throws(define({ maps: { a: log() } }), /declared with map\(\)/);
   assert.throws(define({ maps: { "a.b": map() } }), /rename a\.b/);
 });
+
+test("an object that was in a schema's state does not pass for the copy of a value", async () => {
+  const state = z.object({ last: z.looseObject({}).default({ n: 1, note: "a" }) });
+  const handle = await filled((c) => c.maps.items.set("a", { n: 2 }), state);
+  await assert.rejects(handle.run(), { reason: "OVERLOADED" });
+});

@@ -43,8 +43,6 @@ export function randomBelow(seed: number): (limit: number) => number {
   return (limit) => (seed = (seed * 48271) % 0x7fffffff) % limit;
 }
 
-const [first = 0, last = first] = (process.env.PARTI_SEED ?? "0-399")
-  .split("-")
-  .map((x) => parseInt(x));
+const [first = 0, last = first] = process.env.PARTI_SEED?.match(/\d+/g)?.map(Number) ?? [0, 399];
 /** The seeds of a random test. `PARTI_SEED` is one seed, or a range such as 0-999. */
 export const SEEDS = Array.from({ length: last - first + 1 }, (_, index) => first + index);
