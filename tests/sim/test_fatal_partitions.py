@@ -63,9 +63,10 @@ def confinement(step="load", **changes):
 def test_a_fatal_partition_is_confined_and_the_others_are_served(step):
     with confinement(step) as sim:
         host = confining(sim)
-        for _ in range(4):
+        for _ in range(7):
             assert is_served(sim, others(sim))
-            passes(sim, 1 * S)  # together longer than other suspects wait
+            assert not is_served(sim, [sim.kubelet.partition]) or step == "background"
+            passes(sim, 500 * MS)  # together longer than other suspects wait
         assert confining(sim) is host
         assert table_of(sim).owner.count(host.me) == 1
         assert len(set(sim.kubelet.deaths)) <= 2
