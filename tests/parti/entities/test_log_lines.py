@@ -43,6 +43,8 @@ async def test_a_worker_without_a_log_handler_prints_that_line(monkeypatch, caps
     [
         ("postgresql://ann:s%40cret@a:5432,b/shop?sslmode=disable", "a:5432/shop, b/shop"),
         ("postgresql:///shop?host=db&password=secret", "db/shop"),
+        ("postgresql://ann:secret/shop", "ann/shop"),
+        ("postgresql://[::1]:5432/shop", "[::1]:5432/shop"),
     ],
 )
 def test_a_database_is_named_without_its_credentials(url, named):
@@ -60,3 +62,7 @@ async def test_a_timeout_blames_the_database_only_if_the_process_ran(monkeypatch
     with pytest.raises(DatabaseUnavailableError, match=said):
         await common.ask(loop.create_future())
     await common.close()
+
+
+def test_a_password_with_an_unescaped_slash_is_not_taken_for_the_database():
+    assert repr(PostgresStore("postgresql://ann:12/secret@db/shop")) == "PostgreSQL"
