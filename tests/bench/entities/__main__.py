@@ -12,6 +12,7 @@ from tests.bench.entities import (
     cpu,
     faults,
     hosted,
+    large_maps,
     logs,
     memory,
     primary,
@@ -28,7 +29,7 @@ from tests.support.postgres import running_postgres, running_replicated
 
 PARTS = ("speed", "memory", "reminders", "logs", "primary", "faults", "host-cost", "host-faults")
 PARTS += ("tables", "table-cost", "viewers", "steady", "backlog", "takeover", "cpu")
-PARTS += ("tells", "host-ids", "tell-scaling", "bulk-repair", "clean-up")
+PARTS += ("tells", "host-ids", "tell-scaling", "bulk-repair", "clean-up", "large-maps")
 
 
 @click.command()
@@ -41,7 +42,7 @@ PARTS += ("tells", "host-ids", "tell-scaling", "bulk-repair", "clean-up")
     type=click.Choice(list(RUNNABLE)),
     help="speed, steady, backlog, cpu, tells, host-ids: compare with this release.",
 )
-@click.option("--entries", default=1_000_000, help="logs: the length of the long log.")
+@click.option("--entries", default=1_000_000, help="logs, large-maps: the larger size.")
 @click.option("--entities", default=1_000_000, help="tables: the number of entities.")
 @click.option("--answers", default=300_000, help="steady: the number of remembered answers.")
 @click.option("--tells", default=250_000, help="backlog: the size of the larger backlog.")
@@ -93,6 +94,7 @@ def main(
         "memory": lambda postgres: memory.asleep_and_awake(postgres, 100_000),
         "reminders": lambda postgres: reminders.late_and_overdue(postgres, 1_000_000),
         "logs": lambda postgres: logs.short_and_long(postgres, entries),
+        "large-maps": lambda postgres: large_maps.small_and_large(postgres, entries),
         "primary": lambda postgres: primary.ceiling(postgres, seconds),
         "faults": lambda postgres: faults.exact_under_faults(postgres, calls, pooled=pgbouncer),
         "tables": lambda postgres: tables.fill_and_export(postgres, entities),

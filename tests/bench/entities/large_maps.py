@@ -31,7 +31,7 @@ async def small_and_large(postgres: Postgres, entries: int, turns: int = 300) ->
     cpu_ms, memory_mb, pauses_ms = collections.Counter(), {}, collections.defaultdict(list)
     with cluster_on(url, "sized_maps", members=len(MEMBERS)) as cluster:
         for size in sizes:
-            await _fill(url, size)
+            await fill(url, "Sized", size)
         workers = [cluster.member(name).worker.pid for name in MEMBERS]
         async with parti.Client(cluster.addresses("m1").app) as client:
             for _ in MEMBERS:  # warms up each worker
@@ -79,17 +79,19 @@ async def _moved(cluster: DevCluster, client: parti.Client, size: int) -> float:
     return longest_s * 1000
 
 
-async def _fill(url: str, size: int) -> None:
-    """Insert an entity and its entries with SQL, which is much quicker than turns."""
+async def fill(url: str, kind: str, size: int) -> None:
+    """Insert an entity whose key is its number of entries. SQL is much quicker than turns."""
     header = new_header("entries", 1)._replace(end=size)
     row = Row(None, {"entries": header}).encoded()
     link = await asyncpg.connect(url)
     try:
-        await link.execute("INSERT INTO parti_entity VALUES ('Sized', $1, $2, $3)", str(size), *row)
+        await link.execute(
+            "INSERT INTO parti_entity VALUES ($1, $2, $3, $4)", kind, str(size), *row
+        )
         await link.execute(
             """INSERT INTO parti_entity SELECT $1, $2 || md5(n::text), 1, $3
             FROM generate_series(0, $4 - 1) AS n ORDER BY md5(n::text) COLLATE "C" """,
-            *place_of(("Sized", str(size)), header),
+            *place_of((kind, str(size)), header),
             pack({"entries": Usage()}),
             size,
         )

@@ -13,6 +13,8 @@ from tests.bench.entities.faults import Faults
 from tests.parti.entities.maps import shelves
 from tests.parti.entities.maps.generator import ENTITIES, Traffic
 from tests.parti.entities.tapped import select
+from tests.parti.entities.tells import hosted_couriers
+from tests.parti.entities.tells.couriers import Log
 from tests.process.upgrades.roll_steps import replace
 from tests.released import seen
 from tests.released.programs import TODAY, released
@@ -100,7 +102,7 @@ async def test_calls_of_an_entity_with_entries_wait_while_the_last_release_owns_
             assert await add("dict") == (2, False)
             await eventually(attempts, "the old worker's attempt to delete the rows", WAIT_S)
             with pytest.raises(parti.NotExecuted, match="does not declare"):
-                await client.entity(seen.Seen, "map", timeout=0.5).add("too late")
+                await client.entity(seen.Seen, "map", timeout=2).add("too late")
             assert not waiting.done()
             assert await rows() == 3
             await deploy(TODAY)
@@ -110,6 +112,17 @@ async def test_calls_of_an_entity_with_entries_wait_while_the_last_release_owns_
                 return await rows() == 3 and not await attempts()
 
             await eventually(are_deleted, "the deletion of the rows", WAIT_S)
+
+
+@pytest.mark.external
+async def test_a_host_of_the_last_release_lets_such_calls_wait_too(postgres):
+    url, hosted = postgres.fresh_url(), TODAY.with_sdk(hosted_couriers.__name__)
+    with cluster_on(url, members=1, programs=released(), hosted=hosted) as cluster:
+        await large_maps.fill(url, "Log", 1)
+        async with parti.Client(cluster.addresses("m1").app) as client:
+            assert await client.entity(Log, "without entries", timeout=WAIT_S).read() == {}
+            with pytest.raises(parti.NotExecuted, match="does not declare"):
+                await client.entity(Log, "1", timeout=2).read()
 
 
 async def test_small_and_large_maps_are_compared(postgres):

@@ -82,8 +82,11 @@ class RefusalError(parti.EntityError):
 
 class Log(parti.Entity):
     text: str = ""
+    lengths: parti.Map[str, list[int]]
 
     async def turn(self, text: str) -> str:
+        await self.lengths.page()
+        self.lengths[text[:100]] = [len(text)]
         self.text = await echo(text)
         return text
 
@@ -109,6 +112,7 @@ class Log(parti.Entity):
 
     @parti.shared
     async def read(self, text: str) -> str:
+        await self.lengths.page()
         return await echo(text)
 
     @parti.shared
@@ -118,6 +122,7 @@ class Log(parti.Entity):
     @parti.shared
     async def watch(self, text: str) -> AsyncIterator[str]:
         async for _ in self.changes():
+            await self.lengths.page()
             yield await echo(text)
 
     @parti.shared(fan_out=True)

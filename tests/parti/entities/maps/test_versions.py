@@ -14,11 +14,16 @@ import pytest
 import parti
 from parti.entities import _limits as limits
 from parti.entities._model.kinds import kind_for
+from parti.entities._runtime.logs import Row
 from parti.entities._runtime.releases import RenamedError
 from parti.entities.stores import Fence, Saved, Write
 from parti.entities.testing import Sandbox, check_shapes
 from tests.parti.entities.evolution import WaitsError, impatient
 from tests.parti.entities.maps.scripted import Item, Script, Scripted
+from tests.parti_host.inspection_helpers import run
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.slow
 
 MOMENT = datetime(2026, 7, 1, tzinfo=ZoneInfo("Europe/Berlin"))
 
@@ -126,6 +131,17 @@ async def test_a_dict_that_does_not_fit_stays_saved(store, hint, items, words, m
             await Script(box).all("rows")
         await box.restart(release(hint))
         assert await Script(box).shared(lambda entity: entity.rows) == items
+
+
+async def test_a_repair_can_correct_a_dict_that_does_not_fit(store, monkeypatch):
+    monkeypatch.setenv("PARTI_ENTITY_REPAIRS", "true")
+    async with saved_as_dict(store, dict[str, int], {"": 1}) as box:
+        await box.restart(release(parti.Map[str, int]))
+        revision = Row.of((await store.load([("Shop", "k")]))["Shop", "k"]).revision()
+        result = await run(box, "set", "Shop", "k", "rows", '{"a": 1}', "--revision", revision)
+        assert result.exit_code == 0, result.output
+        assert await Script(box).all("rows") == {"a": 1}
+        await until(lambda: not box.worker._common.map_changes._histories)
 
 
 @pytest.mark.parametrize("first", [dict[str, int], parti.Map[str, int]])
@@ -321,7 +337,6 @@ MOVES = {
 }
 
 
-@pytest.mark.slow_cases
 @pytest.mark.parametrize("work", MOVES)
 async def test_unknown_fields_follow_their_objects_between_entries_and_fields(store, work):
     new, old = with_rows(New), with_rows(Old)

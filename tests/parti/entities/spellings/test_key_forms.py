@@ -26,6 +26,7 @@ class Base(parti.Entity, Generic[T, U]):
     rows: dict[T, int] = {{}}
     other: U | None = None
     log: parti.Log[T]
+    named: parti.Map[str, T]
     async def run(self, code: str, key: T | None = None, row: U | None = None):
         exec(code)
         return repr((self.rows, self.other, key, row))
@@ -37,6 +38,9 @@ class Base(parti.Entity, Generic[T, U]):
     @parti.shared
     async def is_logged(self) -> bool:
         return [*self.rows] == await self.log.read(0)
+    @parti.shared
+    async def is_named(self) -> bool:
+        return await self.named.get("a") in self.rows
     @parti.shared
     async def follow(self, key: T) -> AsyncIterator[int | None]:
         async for _ in self.changes():
@@ -106,12 +110,13 @@ async def test_a_text_that_a_turn_stores_as_a_key_is_noticed_without_loading(cou
         await entity.run("assert self.rows[key] == 1", DAY)
 
 
-async def test_texts_in_a_log_get_the_type_that_the_keys_have_at_the_read():
+async def test_texts_in_a_log_or_a_map_get_the_type_that_the_keys_have_at_the_read():
     async with shop() as (_, entity, _):
-        await entity.run("self.log.append(TEXT)")
+        await entity.run("self.log.append(TEXT); self.named['a'] = TEXT")
         assert not await entity.is_logged()
         await entity.run("self.rows[DAY] = 1")
         assert await entity.is_logged()
+        assert await entity.is_named()
 
 
 @pytest.mark.parametrize(
