@@ -15,8 +15,8 @@ def check_complete(store: Store) -> None:
             f"{name} has the method `receipts`, which workers do not call: remove it. If the store "
             "encrypts answers, also encrypt `Write.calls`, and decrypt in `receipt_rows` and `kept`"
         )
-    own = next((x for x in map(vars, type(store).__mro__) if "spans" in x or "pending" in x), {})
-    if "pending" in own and "spans" not in own:
+    declared = ({"pending", "spans"} & vars(cls).keys() for cls in type(store).__mro__)
+    if next(filter(None, declared), None) == {"pending"}:
         raise TypeError(
             f"{name} has its own `pending`, but not `spans`, through which workers also read "
             "reminders and tells: add it, and decrypt there each `Due.call` that is not empty"
