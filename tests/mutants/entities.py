@@ -338,6 +338,17 @@ ENTITIES: Final = (
         (_TELLS + "only_the_senders_later_tells_wait_for_a_failing_one[sqlite]",),
     ),
     Mutant(
+        "recovered-tell-cancelled",
+        "a repair in bulk cancels a tell that no longer fails",
+        "parti/entities/_runtime/maintenance/bulk.py",
+        "change_failing",
+        "if status_of(row, plan) in statuses and not (cancels and is_own_reminder(plan)):",
+        "if True:",
+        (
+            "tests/parti/entities/tells/test_bulk.py::test_a_row_that_no_longer_fails_is_not_cancelled",
+        ),
+    ),
+    Mutant(
         "undone-tell-parked",
         "parking or waking saves a tell again that a restore has undone",
         "parti/entities/_runtime/committer.py",

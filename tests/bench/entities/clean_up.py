@@ -1,7 +1,7 @@
 """Counts the rows of each statement that expires, erases or cancels, among many call ids.
 
-A tenth of the ids expires, a tenth is erased, and as many tells are cancelled. A snapshot stays
-open, as during a backup, so that every deleted row can be read again. It needs PostgreSQL 15.
+Some of the ids expire, as many are erased, and as many tells are cancelled. A snapshot stays open,
+as during a backup, so that every deleted row can be read again. It needs PostgreSQL 15.
 """
 
 import asyncio
@@ -27,12 +27,14 @@ from tests.parti_host.inspection_helpers import run
 from tests.support.postgres import Postgres
 
 DAY_MS: Final = 86_400_000
+SHARE: Final = 50  # each task deletes one row for so many ids
 # Sorting once is much faster than filling the indexes row by row.
 _IDS: Final = """
 ALTER TABLE parti_call DROP CONSTRAINT parti_call_pkey; DROP INDEX parti_call_time;
 INSERT INTO parti_call
-SELECT CASE WHEN n % 9 = 0 AND n > {count} / 10 THEN '\\x{owner}'
-    ELSE decode(md5((n % 100000)::text), 'hex') END || decode(md5(n::text), 'hex'),
+SELECT CASE WHEN n % {step} = 0 AND n > {count} / {share} THEN '\\x{owner}'
+    ELSE int8send(hashint8extended(n % 100000, 1)) || int8send(0) END
+    || int8send(hashint8extended(n, 2)) || int8send(n),
     {from_ms} + n * {day_ms} / {count}, '1234567890', 'an answer'
 FROM generate_series(1, {count}::bigint) AS n;
 SET maintenance_work_mem = '512MB'; SET max_parallel_maintenance_workers = 0;
@@ -64,7 +66,7 @@ async def small_and_large(postgres: Postgres, ids: int) -> str:
     logging.getLogger("parti.entities").setLevel(logging.ERROR)  # each batch has an audit line
     small, large = await measure(postgres, ids // 10), await measure(postgres, ids)
     return "\n".join(
-        f"{task} of {ids // 10:,} among {ids:,} ids: a statement reads at most {x.most_read:,} "
+        f"{task} of {ids // SHARE:,} among {ids:,} ids: a statement reads at most {x.most_read:,} "
         f"rows and writes {x.most_written:,}; a row takes {x.read / x.written:.1f} reads and "
         f"{x.cpu_s / x.written * 1e6:.1f} µs of CPU in PostgreSQL, against "
         f"{y.read / y.written:.1f} and {y.cpu_s / y.written * 1e6:.1f} µs with a tenth of both"
@@ -72,37 +74,38 @@ async def small_and_large(postgres: Postgres, ids: int) -> str:
     )
 
 
-async def measure(postgres: Postgres, ids: int) -> dict[str, Usage]:
+async def measure(postgres: Postgres, ids: int, share: int = SHARE) -> dict[str, Usage]:
     """Return the usage of each task."""
     url = postgres.fresh_url()
     meter, link = _Meter(), await asyncpg.connect(url)
     with patch.dict(os.environ, {REPAIRS_VARIABLE: "true"}):
         async with Sandbox(Post, store=url) as box:
-            await _fill(box, link, ids)
+            await _fill(box, link, ids, share)
             await link.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM parti_fence")
             with patch.object(Session, "fetch", meter.counting(Session.fetch)):
-                found = await _run_tasks(box, meter, ids // 10)
+                found = await _run_tasks(box, meter, ids // share, DAY_MS // share)
     await link.execute("ROLLBACK")
-    assert await link.fetchval("SELECT count(*) FROM parti_call") == ids - 2 * (ids // 10)
+    assert await link.fetchval("SELECT count(*) FROM parti_call") == ids - 2 * (ids // share)
     assert not await link.fetchval("SELECT count(*) FROM parti_due")
     await link.close()
     return found
 
 
-async def _fill(box: Sandbox, link: asyncpg.Connection, ids: int) -> None:
+async def _fill(box: Sandbox, link: asyncpg.Connection, ids: int, share: int) -> None:
     with patch.dict(FAULTS, {"0": RetryAfter(DAY_MS)}):
         await box.entity(Post, "a").send("late", "0", "1")
         await box.advance()
     await box.worker.stop()
     owner, from_ms = owner_id(("Post", "busy")).hex(), round(box._now_s * 1000)
-    await link.execute(_IDS.format(count=ids, owner=owner, from_ms=from_ms, day_ms=DAY_MS))
-    await link.execute(_TELLS, ids // 10)
+    sizes = {"count": ids, "share": share, "step": share - 1}
+    await link.execute(_IDS.format(**sizes, owner=owner, from_ms=from_ms, day_ms=DAY_MS))
+    await link.execute(_TELLS, ids // share)
     for statement in ("VACUUM ANALYZE", "CHECKPOINT", _FLUSH):
         await link.execute(statement)
     await box.restart()
 
 
-async def _run_tasks(box: Sandbox, meter: _Meter, count: int) -> dict[str, Usage]:
+async def _run_tasks(box: Sandbox, meter: _Meter, count: int, span_ms: int) -> dict[str, Usage]:
     found = {}
     for task, command in {
         "clean-up": (),
@@ -114,7 +117,7 @@ async def _run_tasks(box: Sandbox, meter: _Meter, count: int) -> dict[str, Usage
             result = await run(box, *command)
             assert result.exit_code == 0, result.output
         else:
-            box._now_s += (DAY_MS // 10 + RECEIPT_MS_MIN + 1) / 1000
+            box._now_s += (span_ms + RECEIPT_MS_MIN + 1) / 1000
         written = -1
         while written < (written := usage.written):
             await box.advance()

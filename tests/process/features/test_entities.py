@@ -67,7 +67,7 @@ async def test_one_command_runs_all_failing_tells_once_and_in_order(
 async def test_no_statement_passes_the_rows_that_earlier_batches_have_deleted(
     postgres: Postgres,
 ) -> None:
-    for task, usage in (await clean_up.measure(postgres, 120_000)).items():
+    for task, usage in (await clean_up.measure(postgres, 60_000, share=5)).items():
         assert max(usage.most_read, usage.most_written) < 10_000, task
 
 
