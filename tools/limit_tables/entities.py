@@ -207,6 +207,12 @@ ENTITIES = (
         "parti/entities/database/test_draining.py::test_a_backlog_stays_within_its_budget",
     ),
     row(
+        "Tells that a worker reads ahead, after the failing one before them has succeeded",
+        size(entities.READ_AHEAD_BYTES_MAX),
+        "The others count as due tells.",
+        "parti/entities/tells/test_backlog_memory.py::test_a_recovering_backlog_reads_little_ahead",
+    ),
+    row(
         "Entities whose reminders and tells wait for a pod with a higher version",
         f"{entities.DUE_WAITING_PER_PARTITION_MAX:,} for a partition",
         "Further ones count as running, so they can delay those of other entities.",

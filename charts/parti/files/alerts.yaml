@@ -110,7 +110,7 @@ parti-clusters:
     labels: {severity: warning}
     annotations:
       summary: "Tells of {{ $labels.namespace }}/{{ $labels.parti_dev_cluster }} have waited {{ $value | humanizeDuration }} behind an earlier one"
-      description: A tell keeps failing or raising RetryAfter, and its sender's later tells to that entity wait for it.
+      description: Tells keep failing or raising RetryAfter, and their sender's later tells to that entity wait for them.
   - alert: PartiCallKillsApplication
     expr: >-
       sum by (namespace, parti_dev_cluster) (increase(parti_entity_crashes_total[15m])) > 0

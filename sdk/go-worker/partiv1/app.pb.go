@@ -1973,7 +1973,7 @@ type EntityCounts struct {
 	DueFailing     map[string]uint64 `protobuf:"bytes,24,rep,name=due_failing,json=dueFailing,proto3" json:"due_failing,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // reminders and tells that keep failing, by kind
 	// Pairs of sender and receiver whose tells wait behind an earlier one, by the receiver's kind.
 	BlockedSenders map[string]uint64 `protobuf:"bytes,50,rep,name=blocked_senders,json=blockedSenders,proto3" json:"blocked_senders,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	BlockedSeconds uint64            `protobuf:"varint,51,opt,name=blocked_seconds,json=blockedSeconds,proto3" json:"blocked_seconds,omitempty"` // the longest that one tell has blocked such a pair
+	BlockedSeconds uint64            `protobuf:"varint,51,opt,name=blocked_seconds,json=blockedSeconds,proto3" json:"blocked_seconds,omitempty"` // the age of the oldest tell that waits so
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from itertools import combinations
 
 import pytest
@@ -10,6 +11,7 @@ import parti
 from parti.entities import _limits as limits
 from parti.entities.testing import Sandbox
 from parti_cli.entities import bulk
+from tests.manual.pages import DOCS, written
 from tests.parti.entities.databases import on_both
 from tests.parti.entities.tells.post import ATTEMPTS, FAULTS, Post, stored
 from tests.parti_host.inspection_helpers import run
@@ -177,3 +179,24 @@ async def test_a_method_names_its_only_reminder_or_failing_tell(box, store, monk
     await box.advance()
     assert [(await received(box, key))[3:] for key in "cd"] == [["t1", "t2"], []]
     assert not [row for row in await stored(store) if row.key in "cd"]
+
+
+class Bill(parti.Entity):
+    async def open(self) -> None:
+        self.tell(Bill.charge, self.key)
+
+    async def charge(self) -> None:
+        raise KeyError("currency")
+
+
+@pytest.mark.slow
+async def test_the_commands_of_the_manual_work_as_printed(box):
+    await box.restart(Office, Bill)
+    page = written(DOCS / "on-call/failing-tells.md")
+    for command in re.findall(r"parti entities (\S+ Bill[^`\n]*)", page):
+        await box.entity(Bill, "alice").open()
+        await box.advance()
+        result = await run(box, *command.split())
+        assert (result.exit_code, ": 0;" in result.stdout) == (0, False), result.output
+        await run(box, "cancel-tells", "Bill", "alice")
+    assert command.startswith("cancel-tells")
