@@ -152,7 +152,7 @@ class Logs:
         return replace(self)
 
     def close(self) -> None:
-        """Release what is kept for a call that has ended. Copies of its context may outlive it."""
+        """Release what is kept for a shared method that has ended."""
 
     def _span(self, name: str, start: int, limit: int | None) -> tuple[int, int]:
         first, end = self.bounds(name)

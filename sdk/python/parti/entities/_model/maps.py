@@ -219,7 +219,6 @@ class LogsAndMaps(Logs):
     def close(self) -> None:
         self.source.close()
         self.restart()
-        self.written = {}
 
 
 def checked_key(key: object) -> str:

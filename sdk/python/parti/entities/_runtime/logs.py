@@ -167,7 +167,6 @@ def record_logs(common: Common, effect: Effect, logs: Logs) -> None:
     if isinstance(logs, LogsAndMaps):
         record_maps(common, effect, logs, after)
         names = (*names, *logs.maps)
-        logs.close()
     for name in logs.appended.keys() | logs.firsts.keys():
         base, (first, end) = logs.base(name), logs.bounds(name)
         if end:

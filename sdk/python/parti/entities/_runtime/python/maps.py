@@ -66,13 +66,11 @@ def check_use(title: str, logs: Logs | None, kind: Kind, entity: object) -> None
 
 
 def clean_up(logs: Logs | None, loaded: LoadedEntity, kind: Kind, entity: object) -> None:
-    """Release a call's values, and discard the entity's object if it has kept one."""
+    """Discard the entity's object if a call has left a value in a private attribute."""
     for opened in _opened(logs):
         opened.forget_reads()  # they would form a cycle
     if _keeps_value(logs, kind, entity):
         instances.discard(loaded)
-    if isinstance(logs, LogsAndMaps):
-        logs.restart()
 
 
 def _keeps_value(logs: Logs | None, kind: Kind, entity: object) -> bool:
