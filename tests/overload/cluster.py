@@ -26,7 +26,7 @@ from tests.parti_shard.router_fakes import FakeTable
 MEMBERS = (1, 2, 3)
 PARTITIONS = 192  # partition p begins at member p % 3 + 1
 STEP_MS, TICK_MS = 5, 50
-LIMITS = RouterLimits()
+LIMITS = RouterLimits(suspect_ms=0)  # every partition counts as long served
 
 _SHED = Failure(Reason.DEADLINE_EXCEEDED, Executed.NO, "overloaded")
 _MOVED = Failure(Reason.STALE_EPOCH, Executed.NO, "revoked")

@@ -245,7 +245,7 @@ class Origin(Queue):
         self.tick_with(self._tick)
 
     def limits(self):
-        return RouterLimits(partition_window=self.window)
+        return RouterLimits(partition_window=self.window, suspect_ms=0)  # no partition is young
 
     def _attach(self, **order):
         self._worker += 1
