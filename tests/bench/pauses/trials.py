@@ -12,6 +12,7 @@ from typing import NamedTuple
 import aiohttp
 
 import parti
+from parti_shard.limits import RouterLimits
 from tests.bench.pauses.cluster import APPLICATION, Cluster, Pod
 from tests.bench.pauses.plan import ENTITY_WAYS
 from tests.bench.usage import cpu_s
@@ -119,6 +120,8 @@ async def measure_fault(cluster: Cluster, fault: str, victim: Pod) -> Trial:
         keys[(await healthy[0].call(key)).split()[0]].append(key)
     own, others = keys[victim.name][:2], [keys[pod.name][0] for pod in healthy]
     assert own, f"{victim.name} owns none of the keys"
+    if fault.endswith("-app"):  # a partition that has just moved would be suspected of the fault
+        await asyncio.sleep(RouterLimits().suspect_ms / 1000)
     handlers, has_entities = cluster.folder / "handlers", cluster.way in ENTITY_WAYS
     caller = Caller(healthy, victim, own + others, ENTITY_STEP_S if has_entities else STEP_S)
     late_before = late_handlers(handlers.read_text().splitlines())

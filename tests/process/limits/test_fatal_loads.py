@@ -1,6 +1,8 @@
 """A partition whose load kills its worker is named and confined."""
 
+import asyncio
 import sys
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -9,7 +11,9 @@ import parti
 from parti_operator.admin_messages import sidecar_seen
 from tests.process.harness import running_cluster
 from tests.process.http_workers.servers import PARTITIONS, serving
+from tests.process.splitting import cli
 from tests.support.sdks import go_worker_app
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 long = pytest.mark.long
@@ -65,3 +69,45 @@ async def test_the_log_and_the_status_name_only_the_fatal_partition(tmp_path, ki
         assert f"{step}={FATAL}" in line.split()
         history = sidecar_seen(await harness.status(target)).worker_history
         assert (history.lost, history.frozen, history.loading) == (True, False, (FATAL,))
+
+
+def live_page(harness):
+    """Return the first event of the live page."""
+    url = f"http://{harness.cluster.addresses('m1').http}/live/events"
+    with urllib.request.urlopen(url, timeout=30) as events:
+        return next(line for line in events if line.startswith(b"data:")).decode()
+
+
+async def test_a_confined_partition_is_shown_everywhere_until_a_move_tries_it_again(tmp_path):
+    async with (
+        cluster_of("sdk", tmp_path) as harness,
+        parti.Client(harness.cluster.addresses("m1").app) as client,
+    ):
+        target = await other_than_owner(harness)
+        (harness.notes / "fatal").write_text("starting")
+        await harness.move(FATAL, target, "m1")
+        await harness.wait_log(target, "worker left")
+
+        async def explanation():
+            return " ".join((await cli(harness, "m1", "explain", str(FATAL))).stdout.split())
+
+        async def is_confined():
+            return any(each.confined for each in (await harness.members("m1"))[target].suspects)
+
+        assert "to be tried with the next worker" in await explanation()
+        await asyncio.to_thread(harness.cluster.start_ended)
+        await eventually(is_confined, "the confinement")
+        members = " ".join((await cli(harness, "m1", "members")).stderr.split())
+        for shown in (members, await explanation(), await asyncio.to_thread(live_page, harness)):
+            assert f"partition {FATAL} is confined" in shown
+            assert f"parti move {FATAL}" in shown
+        assert await harness.metric(target, "parti_partition_confined", partition=str(FATAL)) == 1
+        with pytest.raises(parti.NotExecuted, match="confined"):
+            await client.send(partition=FATAL, timeout=60)
+
+        (harness.notes / "fatal").unlink()
+        await harness.move(FATAL, other := "m1" if target == "m2" else "m2", "m1")
+        await harness.wait_owner(FATAL, other, "m1")
+        assert (await client.send(partition=FATAL, timeout=60)).payload == b"ok"
+        assert not (await harness.status(target)).suspects
+        assert (harness.notes / "deaths").read_text().split() == ["died", "died"]
