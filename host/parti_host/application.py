@@ -20,7 +20,7 @@ from parti_host import limits
 from parti_host.lines import Job, Line, Request
 from parti_host.manifest import Manifest, common_headers, fetch_manifest
 from parti_http1_client.connection import Connection
-from parti_http1_client.dialling import Endpoint
+from parti_http1_client.dialling import NOT_LISTENING, Endpoint
 from parti_http1_client.pool import IdlePool
 
 _log = logging.getLogger(__name__)
@@ -107,11 +107,11 @@ class Application:
                 since_s = self._loop.time()
             try:
                 manifest = await fetch_manifest(self._endpoint, self._secret)
-            except ConnectionError as error:
+            except (ConnectionError, FileNotFoundError) as error:
                 self._doubt()
                 refusing_since_s = min(refusing_since_s, self._loop.time())
                 # A reset does not prove that the process has ended.
-                default_s = 0 if isinstance(error, ConnectionRefusedError) else limits.RESTART_S
+                default_s = 0 if isinstance(error, NOT_LISTENING) else limits.RESTART_S
                 if self._loop.time() - refusing_since_s >= (grace_s() or default_s):
                     self._give_up(f"the application does not accept connections: {error}")
             except (OSError, ValueError) as error:
