@@ -163,23 +163,34 @@ for (const [name, run, cause] of WRONG) {
   });
 }
 
+const got = async (c: Context, key: string) => (await c.maps.items.get(key)) ?? { n: 0 };
+
 test("a shared method cannot change a map", async () => {
-  const editing = await filled(async (c) => void (await c.maps.items.page()).forEach((x) => x.n++));
+  const editing = await filled(async (c) => (await got(c, "a")).n++);
   await assert.rejects(editing.read(), /shared and changed a value of a map/);
   await assert.rejects((await filled((c) => c.maps.items.clear())).read(), /only a running turn/);
 });
 
-const got = async (c: Context, key: string) => (await c.maps.items.get(key)) ?? { n: 0 };
 const OLDER: [name: string, run: Method, notes: string | undefined][] = [
   ["edits", async (c) => (await got(c, "a")).n++, "a,b"],
   ["spreads", async (c) => c.maps.items.set("a", { ...(await got(c, "a")), n: 2 }), "a,b"],
   ["adds", (c) => c.maps.items.set("c", { n: 2 }), "a,b,"],
-  ["deletes unread", (c) => (c.maps.items.delete("a"), c.maps.items.set("c", { n: 2 })), "b,"],
+  [
+    "deletes unread",
+    (c) => {
+      c.maps.items.delete("a");
+      c.maps.items.set("c", { n: 2 });
+    },
+    "b,",
+  ],
   ["rebuilds", async (c) => c.maps.items.set("a", { n: (await got(c, "a")).n }), undefined],
   ["replaces unread", (c) => c.maps.items.set("a", { n: 2 }), undefined],
   [
     "moves a value to the state",
-    async (c) => ((c.state.last = await got(c, "a")), c.maps.items.set("a", { n: 2 })),
+    async (c) => {
+      c.state.last = await got(c, "a");
+      c.maps.items.set("a", { n: 2 });
+    },
     ",b",
   ],
 ];

@@ -204,7 +204,6 @@ test("a release declares the field of an item in each way to spell it", async ()
     (_, x) => x.note?.length,
     (_, { note }) => note,
     (_, { note = "" }) => note,
-    // eslint-disable-next-line @typescript-eslint/dot-notation
     (_, x) => x["note"],
     resumable(async function* (_, x) {
       yield await Promise.resolve(x.note);
