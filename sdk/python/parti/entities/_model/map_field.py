@@ -12,7 +12,6 @@ from parti.entities._model import activity
 from parti.entities._model.log_field import LogField
 from parti.entities._model.logs import Entry
 from parti.entities._model.maps import KeyRange, LogsAndMaps, checked_key
-from parti.entities._model.release_0_8.keys import converted_entries
 from parti.entities._model.state import StateCodec
 from parti.entities._model.unknown_fields import Noted, UnknownFields
 from parti.entities._model.values.hints import bare
@@ -234,7 +233,7 @@ class OpenMap:
         value, state, unknown = self.own.load(entry)
         turn, noted = activity.current(), None
         if turn is not None and turn.key_classes is not None:
-            [value] = converted_entries([value], self.own.value_codec, turn.key_classes)
+            [value] = self.own.with_typed_keys([value])
             state = self.own.state_of(value)
         if isinstance(turn, activity.Turn) and (unknown or turn.unknown):
             fields = _unknown_fields(turn, maps, self.own.state)
