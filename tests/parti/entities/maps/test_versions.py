@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import uuid
 from collections import OrderedDict, defaultdict
 from dataclasses import dataclass, make_dataclass
 from datetime import datetime
@@ -361,3 +362,18 @@ async def test_an_entry_that_cannot_be_read_can_be_replaced_or_deleted(store):
         await script.put("rows", {"a": 1})
         await script.turn(lambda entity: entity.rows.__delitem__("b"))
         assert await script.all("rows") == {"a": 1}
+
+
+@pytest.mark.parametrize(("factory", "writes"), [(lambda: uuid.uuid4().hex, 1), (str, 0)])
+async def test_a_computed_default_is_saved_by_the_first_turn_that_reads_it(store, factory, writes):
+    """Otherwise each call would get another id for the same entry."""
+    token = ("token", str, dataclasses.field(default_factory=factory))
+    row = make_dataclass("Row", [("n", int, 0), token])
+    async with Sandbox(release(parti.Map[str, list[Old]]), store=store, partitions=1) as box:
+        await (script := Script(box)).put("rows", {"a": [Old()]})
+        await box.restart(release(parti.Map[str, list[row]]))
+        store.calls.clear()
+        first, second = [await script.turn(lambda x: x.rows.get("a")) for _ in range(2)]
+        assert first == second == (await script.all("rows"))["a"]
+        saved = [kind for (batch,) in store.calls["commit"] for x in batch for kind, _ in x.states]
+        assert saved.count("~Shop.rows") == writes

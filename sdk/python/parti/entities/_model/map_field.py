@@ -4,7 +4,7 @@ import contextlib
 import inspect
 from collections.abc import Coroutine, Iterable
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, NoReturn, get_args, get_origin, override
 
 from parti.entities import _limits as limits
@@ -12,8 +12,10 @@ from parti.entities._model import activity
 from parti.entities._model.log_field import LogField
 from parti.entities._model.logs import Entry
 from parti.entities._model.maps import KeyRange, LogsAndMaps, checked_key
+from parti.entities._model.newer_attributes import has_computed_default
 from parti.entities._model.state import StateCodec
 from parti.entities._model.unknown_fields import Noted, UnknownFields
+from parti.entities._model.values import records
 from parti.entities._model.values.hints import bare
 
 _NOT_A_DICT: Final = "a map's entries are in the database, so await its `get`, `page` or `count`"
@@ -128,6 +130,15 @@ class MapField(LogField):
         state, unknown = self.loader.load(entry.data, self._upgrade(entry.version))
         return self._codec.decode(state)[self.name], state, unknown
 
+    def may_be_computed(self, entry: Entry, state: bytes) -> bool:
+        """Return whether `load` may have added a default that the next read would compute anew."""
+        return self._has_computed_defaults and self._codec.saved_form(state) != entry.data
+
+    @cached_property
+    def _has_computed_defaults(self) -> bool:
+        classes = (x.cls for _, choices in records.places(self.value_codec.hint) for x in choices)
+        return any(has_computed_default(x, y) for x in classes for y in records.fields(x) or ())
+
     def converted(self, entry: Entry) -> bytes:
         """Return an older entry in this version. A conversion leaves no unknown data."""
         return self._codec.saved_form(self.load(entry)[1])
@@ -153,6 +164,7 @@ class _Fetched:
     value: Any
     state: bytes
     noted: Noted | None = None  # set if it has data that this code does not declare
+    is_computed: bool = False  # a turn saves it, even unedited
 
 
 @dataclass(slots=True, eq=False)
@@ -223,6 +235,7 @@ class OpenMap:
                 changes[key] = own.encode(value)
             elif (
                 key in self.changed
+                or old.is_computed
                 or not own.is_unchanged(value, old.state)
                 or (unknown is not None and unknown.has_moved(value, old.noted))
             ):
@@ -238,7 +251,7 @@ class OpenMap:
         if isinstance(turn, activity.Turn) and (unknown or turn.unknown):
             fields = _unknown_fields(turn, maps, self.own.state)
             noted = fields.note_entry(self.own.value_codec, value, state, unknown)
-        self.fetched[key] = _Fetched(value, state, noted)
+        self.fetched[key] = _Fetched(value, state, noted, self.own.may_be_computed(entry, state))
         return value
 
 
