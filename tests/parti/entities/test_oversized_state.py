@@ -7,6 +7,7 @@ import dataclasses
 import re
 import tracemalloc
 from collections import deque
+from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 
@@ -231,6 +232,15 @@ def test_a_model_that_only_looks_too_large_is_sent(hint):
     page = Page(texts=[""] * 99 + ["x" * 10**5])
     assert sizes.estimated_bytes(page) > 2 * sent_sizes.BYTES_MAX
     assert Codec(hint, "the result").send(page, checked=True)[0] == pack(page)
+
+
+class Lazy(pydantic.BaseModel):
+    numbers: Iterable[int]
+
+
+def test_a_result_that_can_be_read_only_once_is_sent_whole():
+    data, _ = Codec(Lazy, "the result").send(Lazy(numbers=range(1_000)), checked=True)
+    assert data == pack({"numbers": [*range(1_000)]})
 
 
 class Courier(parti.Entity):
