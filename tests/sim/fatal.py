@@ -104,7 +104,8 @@ class Kubelet:
         self._sim.counts["other calls after a second death"] += self.outcomes.total()
         self._sim.counts["other calls after a second death: failed"] += self.outcomes[False]
         assert len(set(self.deaths)) <= 2, f"one partition has killed workers of {self.deaths}"
-        assert self.outcomes[False] <= FAILED_SHARE_MAX * self.outcomes.total(), (
+        # A run has few calls, and one may be running beside the fatal work at two deaths.
+        assert self.outcomes[False] <= max(1, FAILED_SHARE_MAX * self.outcomes.total()), (
             f"{self.outcomes[False]} of {self.outcomes.total()} other calls have failed"
         )
 

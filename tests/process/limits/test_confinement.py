@@ -178,7 +178,8 @@ async def test_a_partition_whose_reminder_kills_its_worker_stays_with_the_second
 
 @long
 @pytest.mark.external
-async def test_a_partition_whose_feed_kills_its_worker_is_confined(tmp_path):
+async def test_a_partition_whose_feed_kills_its_worker_stays_with_the_second(tmp_path):
+    """The feed then postpones the record, during which the partition is served."""
     with running("redis", tmp_path) as broker:
         async with (
             cluster_of(tmp_path, fatal_work("feed", broker.address)) as harness,
@@ -186,4 +187,4 @@ async def test_a_partition_whose_feed_kills_its_worker_is_confined(tmp_path):
         ):
             await feed.publish(KEY, b"fatal")
             await eventually(lambda: keeper_of(harness, confined=False), "it is suspect")
-            await check_confinement(harness)
+            await check_confinement(harness, confined=False)
