@@ -1,10 +1,11 @@
 """Decides whether a turn may drop saved fields that the application's code does not declare."""
 
+import contextlib
 from typing import Final
 
 import msgspec
 
-from parti.entities._hosting import NewerFields, to_json
+from parti.entities._hosting import EntryMark, Logs, LogsAndMaps, NewerFields, entry_as_json, to_json
 from parti_host.kinds import RemoteKind
 from parti_host.lines import Line
 
@@ -30,3 +31,35 @@ def lost_field(known: NewerFields, kind: RemoteKind, line: Line) -> tuple[str, b
             if not (may_pass and is_default):
                 return f"{place}.{name}", b"%b:%b" % (to_json(name), raw)
     return None
+
+
+def sources(
+    lost: bytes, line: Line, state: bytes, logs: Logs | None
+) -> tuple[bytes, list[EntryMark]]:
+    """Return what the state may have of a lost field's JSON, and the entries that may have it.
+
+    `drops` names no entry, and an SDK may spell a value differently than it is saved.
+    """
+    done = line.instead or line
+    if isinstance(logs, LogsAndMaps):
+        for text in (lost, b"".join(lost.partition(b'":')[:2])):
+            if entries := _entries_that_lose(text, done, logs):
+                return b"" if done.ok else lost, entries
+            if text in state:
+                break
+    return lost, []
+
+
+def _entries_that_lose(text: bytes, done: Line, maps: LogsAndMaps) -> list[EntryMark]:
+    """Return the entries that a turn has read, and from which it may remove a text."""
+    found = []
+    for name, rows in maps.found.items():
+        values, deleted = (done.set or {}).get(name, {}), {*(done.delete or {}).get(name, ())}
+        may_lose_all = not done.ok or name in (done.clear or ())
+        for key, entry in rows.items():
+            if entry and (may_lose_all or key in values or key in deleted):
+                with contextlib.suppress(TypeError, ValueError):  # the turn has not got this entry
+                    old = bytes(entry_as_json(name, entry.data, maps.entity[0]))
+                    if old.count(text) > bytes(values.get(key, b"")).count(text):
+                        found.append(EntryMark.of(name, key, entry))
+    return found

@@ -9,6 +9,7 @@ from parti.entities import _limits as limits
 from parti.entities._model.proxy import Proxy
 from parti.entities.testing import Sandbox
 from tests.parti.entities.evolution import Impatient, WaitsError
+from tests.parti.entities.maps.scripted import Script, Scripted, put
 
 pytestmark = pytest.mark.slow
 WAIT_S = limits.DUE_WAITING_MS / 1000
@@ -135,3 +136,53 @@ async def test_a_reminder_with_a_newer_argument_holds_back_no_other():
         await box.restart(new)
         await box.advance(WAIT_S)
         assert await box.entity(new, "k").read() == ["reminder", "sms"]
+
+
+def with_map(runs, *fields):
+    Code = make_dataclass("Code", [("digits", str), *fields])  # noqa: N806 - a class
+
+    class Logins(Scripted):
+        code: Code | None = None
+        codes: parti.Map[str, Code]
+
+        async def plan(self) -> None:
+            self.code = Code("0", "sms")
+            put(self.codes, {key: Code("0", "sms") for key in "abc"})
+            self.remind(Logins.send, after=1)
+
+        async def send(self) -> None:
+            runs.append(len(await self.codes.page()))
+            self.codes["b"] = Code("1")
+
+    return Logins
+
+
+async def edit(entity, key):
+    (await entity.codes.get(key)).digits = "2"
+
+
+@pytest.mark.parametrize(
+    ("change", "digits"),
+    [
+        (lambda entity: entity.codes.__delitem__("b"), "1"),
+        (lambda entity: entity.codes.clear(), "1"),
+        (lambda entity: edit(entity, "b"), "2"),
+    ],
+)
+async def test_a_reminder_runs_again_only_when_its_entry_is_gone_or_changed(change, digits):
+    runs = []
+    old, new = with_map(runs), with_map(runs, ("channel", str, "mail"))
+    async with Sandbox(new, partitions=1) as box:
+        await box.entity(new, "k").plan()
+        await box.restart(old)
+        await box.advance(5)
+        script = Script(box, proxy=lambda: box.entity(old, "k"))
+        await script.turn(lambda entity: edit(entity, "a"))
+        await script.turn(lambda entity: entity.codes.__delitem__("c"))
+        await script.turn(lambda entity: setattr(entity, "code", None))
+        await box.advance(WAIT_S)
+        assert runs == [3]
+        await script.turn(change)
+        for _ in range(2):
+            await box.advance(WAIT_S)
+        assert (len(runs), (await script.all("codes"))["b"].digits) == (2, digits)

@@ -11,7 +11,7 @@ from parti.entities import _limits as limits
 from parti.entities._model import activity
 from parti.entities._model.log_field import LogField
 from parti.entities._model.logs import Entry
-from parti.entities._model.maps import KeyRange, LogsAndMaps, checked_key
+from parti.entities._model.maps import EntryMark, KeyRange, LogsAndMaps, checked_key
 from parti.entities._model.newer_attributes import has_computed_default
 from parti.entities._model.state import StateCodec
 from parti.entities._model.unknown_fields import Noted, UnknownFields
@@ -250,7 +250,8 @@ class OpenMap:
             state = self.own.state_of(value)
         if isinstance(turn, activity.Turn) and (unknown or turn.unknown):
             fields = _unknown_fields(turn, maps, self.own.state)
-            noted = fields.note_entry(self.own.value_codec, value, state, unknown)
+            mark = EntryMark.of(self.own.name, key, entry)
+            noted = fields.note_entry(self.own.value_codec, value, state, unknown, mark)
         self.fetched[key] = _Fetched(value, state, noted, self.own.may_be_computed(entry, state))
         return value
 

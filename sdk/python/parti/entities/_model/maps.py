@@ -45,6 +45,19 @@ class KeyRange(NamedTuple):
         return KeyRange(max(after, _just_below(prefix)), end, limit)
 
 
+class EntryMark(NamedTuple):
+    """Names a saved entry with its content, within one process."""
+
+    map: str
+    key: str
+    digest: int
+
+    @staticmethod
+    def of(name: str, key: str, entry: Entry) -> EntryMark:
+        """Return the mark of an entry."""
+        return EntryMark(name, key, hash(bytes(entry.data)))
+
+
 class Source(Protocol):
     """Reads the maps of one entity as a call must see them. Raises GiveBack."""
 
@@ -117,6 +130,13 @@ class LogsAndMaps(Logs):
             self.touch(name, (), sum(len(y.data) for x, y in rows.items() if y and x not in found))
             found |= rows
         return {key: found[key] for key in keys}
+
+    async def is_unchanged(self, mark: EntryMark) -> bool:
+        """Return whether an entry is still saved. That counts toward no limit of the call."""
+        name, key, _ = mark
+        header = self.header(name)
+        entry = (await self.source.rows(header, [key]))[key] if header else None
+        return entry is not None and EntryMark.of(name, key, entry) == mark
 
     async def keys(self, name: str, wanted: KeyRange, changed: Changed) -> list[str]:
         """Return the keys of a page, with a turn's changes. It is short only at the end."""

@@ -5,6 +5,7 @@ from operator import is_
 from typing import NamedTuple
 
 from parti.entities._model import saved_fields
+from parti.entities._model.maps import EntryMark
 from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.values.codec import Codec, Forms
 from parti.entities._model.values.located import objects_in
@@ -17,11 +18,13 @@ class UnknownFieldsError(TypeError):
     """A turn would lose saved data that this code does not read. Newer code can run it.
 
     `saved` is a part of the entity's unknown data, which it has as long as it has that data.
+    `entry` is set if the data is in an entry of a map instead.
     """
 
-    def __init__(self, text: str, saved: bytes) -> None:
+    def __init__(self, text: str, saved: bytes, entry: EntryMark | None = None) -> None:
         super().__init__(text)
         self.saved = saved
+        self.entry = entry
 
 
 class Noted(NamedTuple):
@@ -31,6 +34,7 @@ class Noted(NamedTuple):
     before: Forms  # without it
     objects: list[object]
     is_owned: bool  # all of the data is within records and dicts
+    entry: EntryMark | None = None  # None for a field
 
 
 class UnknownFields:
@@ -59,6 +63,7 @@ class UnknownFields:
                 x: self._note(codec.codecs[x], values[x], self._stored[x], before[x])
                 for x in nested
             }
+        self._fetched: list[Noted] = []  # the entries of maps
         self._entries: list[object] = []  # what the turn has written to logs and maps
         self.in_maps: list[object] = []  # the values that maps have when the turn ends
 
@@ -67,14 +72,17 @@ class UnknownFields:
         self._owners.add(values)
         self.knows_objects = True
 
-    def note_entry(self, codec: Codec, value: object, state: bytes, unknown: bytes) -> Noted | None:
+    def note_entry(
+        self, codec: Codec, value: object, state: bytes, unknown: bytes, entry: EntryMark
+    ) -> Noted | None:
         """Note a map's value that the turn has fetched, with the results of `Loader.load`."""
         self._owners.add([value])
         if not unknown:
             return None
         [stored], [before] = (saved_fields.split(data).values() for data in (unknown, state))
         self._tables[stored.members] = None
-        return self._note(codec, value, stored, before)
+        self._fetched.append(self._note(codec, value, stored, before)._replace(entry=entry))
+        return self._fetched[-1]
 
     def has_moved(self, value: object, noted: Noted | None) -> bool:
         """Return whether a value whose encoding is unchanged may have other unknown data now."""
@@ -102,12 +110,14 @@ class UnknownFields:
         if self.knows_objects:
             left = [self._entries, self.in_maps, *(values[x] for x in codecs)]
             if replaced := self._owners.replaced(left, self.has_default):
-                cls, key, value = replaced
+                owner, key, value = replaced
+                entries = (x.entry for x in self._fetched if id(owner) in map(id, x.objects))
                 raise UnknownFieldsError(
-                    f"the turn replaces a {cls.__name__} of {self._codec.name} that has "
+                    f"the turn replaces a {type(owner).__name__} of {self._codec.name} that has "
                     f"the saved field `{key!s:.80}`, which this code does not declare: "
                     "deploy code that declares it, or edit the object in place",
                     pack(key) + pack(value),
+                    next(entries, None),
                 )
             for name, codec in codecs.items():
                 noted = self._noted.get(name)
@@ -132,6 +142,7 @@ class UnknownFields:
                 f"the turn changes {self._codec.name}.{name}, which has saved data that this code "
                 "does not declare: deploy code that declares it",
                 pack(name),
+                noted.entry,
             )
         return self._with_owned(codec, value, forms)
 

@@ -70,8 +70,8 @@ class Owners:
 
     def replaced(
         self, values: Iterable[Any], has_default: HasDefault
-    ) -> tuple[type, Any, Any] | None:
-        """Return the class and a set field of an owner that a new object may have replaced.
+    ) -> tuple[object, Any, Any] | None:
+        """Return an owner that a new object may have replaced, and one of its set fields.
 
         That is an owner which `values` lack, while they have a new object of its class.
         """
@@ -81,7 +81,7 @@ class Owners:
             cls = type(self._before[at])
             related = (issubclass(x, cls) or issubclass(cls, x) for x in constructed)
             if at not in present and any(related) and (lost := unknown.set_field(cls, has_default)):
-                return cls, *lost
+                return self._before[at], *lost
         return None
 
     def are_unset(self, has_default: HasDefault) -> bool:
