@@ -44,7 +44,7 @@ def main() -> None:
 async def _run() -> int:
     try:
         # Imported here, so that a missing extra is reported without a traceback.
-        from parti.entities._hosting import RenamedError  # noqa: PLC0415
+        from parti.entities._hosting import EncodingError, RenamedError  # noqa: PLC0415
         from parti_host.code import without_traceback  # noqa: PLC0415
         from parti_host.host import Host  # noqa: PLC0415
         from parti_host.pages import routes  # noqa: PLC0415
@@ -74,7 +74,7 @@ async def _run() -> int:
     on_stop_signals(host.stop)
     try:
         await host.run()
-    except (PartiError, RenamedError) as error:
+    except (PartiError, EncodingError, RenamedError) as error:
         return _report(error, EXIT_FAILED)
     finally:
         await server.stop()

@@ -3,10 +3,8 @@
 import pytest
 
 from parti.entities import _limits as limits
-from parti.entities.stores import store_at
-from parti.entities.testing import Sandbox
 from tests.parti.entities.databases import on_both
-from tests.parti.entities.maps.scripted import Box, Script
+from tests.parti.entities.maps.scripted import Script
 from tests.parti_host.inspection_helpers import run
 
 ROWS = "~Box.texts"
@@ -57,18 +55,3 @@ async def test_a_worker_does_not_take_the_rows_for_an_unserved_kind(box, script,
     await box.restart()
     await script.all("texts")
     assert "does not serve" not in caplog.text
-
-
-@pytest.mark.process
-async def test_rows_are_deleted_in_a_database_that_lacks_most_of_unicode(postgres):
-    postgres.sql("CREATE DATABASE latin_maps ENCODING 'LATIN1' TEMPLATE template0")
-    url = postgres.url.replace("/postgres?", "/latin_maps?")
-    async with Sandbox(Box, store=url, partitions=1) as box:
-        await Script(box).put("texts", {"a": "", "\xff": ""})
-        await Script(box).turn(lambda entity: entity.erase_entity())
-        await box.run_for(60)
-    store = store_at(url)
-    try:
-        assert await store.kinds() == []
-    finally:
-        await store.close()

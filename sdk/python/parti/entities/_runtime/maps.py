@@ -17,6 +17,7 @@ from parti._serving.handler import GiveBack
 from parti.entities import _limits as limits
 from parti.entities._model.logs import Bounds, EntriesDroppedError, Entry
 from parti.entities._model.maps import (
+    LAST,
     Changed,
     KeyRange,
     LogsAndMaps,
@@ -225,9 +226,8 @@ async def delete_rows(common: Common, effect: Effect, row: Due) -> None:
     """Run a reminder that deletes a map's rows; it is due again at once if some may remain."""
     prefix, after = map(ANY.unpack, msgspec.msgpack.decode(row.call, type=Plan).args)
     limit = limits.DELETED_ENTRIES_PER_COMMIT
-    end = prefix[:-1] + chr(ord(prefix[-1]) + 1)  # unlike `LAST`, it exists in every encoding
     try:
-        query = common.database.keys_between(row.kind, prefix + after, end, limit)
+        query = common.database.keys_between(row.kind, prefix + after, prefix + LAST, limit)
         keys = await common.ask(query)
     except DatabaseUnavailableError as error:
         error.raise_if_refused()

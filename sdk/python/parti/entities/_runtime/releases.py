@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from parti.entities._model.field_names import Place
+from parti.entities._model.maps import LAST, rows_kind
 from parti.entities._runtime.code import ServedKind
 from parti.entities._runtime.common import Common
 from parti.entities._runtime.database_errors import DatabaseUnavailableError
@@ -22,7 +23,7 @@ from parti.entities._runtime.release_history import (
     Release,
     digest_of,
 )
-from parti.entities.stores import QueryTable
+from parti.entities.stores import QueryTable, StoreRefusedError
 from parti.entities.stores._map_rows import map_of, title_of
 
 _START_OVER: Final = "In development, `parti entities reset STORE` deletes all saved entities"
@@ -30,6 +31,10 @@ _START_OVER: Final = "In development, `parti entities reset STORE` deletes all s
 
 class RenamedError(TypeError):
     """A release would read saved data as defaults, because it has another name for that data."""
+
+
+class EncodingError(ValueError):
+    """A kind has maps, and the database can neither hold nor order all of their keys."""
 
 
 class Releases:
@@ -52,8 +57,9 @@ class Releases:
         self._is_recorded = False
 
     async def check(self) -> None:
-        """Raise RenamedError for an unconverted change, or DatabaseUnavailableError."""
+        """Raise RenamedError, EncodingError or DatabaseUnavailableError."""
         common = self._common
+        await self._check_encoding()
         history = History(rows := await common.ask(common.database.releases()))
         DeclaredFields(rows).inform_conversions(self._kinds.values())
         saved = await common.ask(common.database.kinds())
@@ -77,6 +83,26 @@ class Releases:
                 history = History(await common.ask(common.database.releases()))
                 await common.ask(common.database.add_release(history.row_for(self._own)))
                 self._is_recorded = True
+
+    async def _check_encoding(self) -> None:
+        """Refuse maps unless the database accepts the last character, which each page sends.
+
+        In PostgreSQL, only UTF8 and SQL_ASCII do, and both order keys by their UTF-8 bytes.
+        """
+        maps = [(name, one) for name, kind in self._kinds.items() for one in kind.maps]
+        if not maps:
+            return
+        (kind, name), common = min(maps), self._common
+        try:
+            await common.ask(common.database.keys_between(rows_kind(kind, name), LAST, LAST, 1))
+        except DatabaseUnavailableError as error:
+            if not isinstance(error.__cause__, StoreRefusedError):
+                raise
+            raise EncodingError(
+                f"the map {kind}.{name} needs a database that holds all of Unicode "
+                f"({error.__cause__}): create one with ENCODING 'UTF8', and move the entities "
+                "there with pg_dump"
+            ) from None
 
     async def _renamed_fields(
         self, history: History, kind: ServedKind, *, is_saved: bool
