@@ -51,7 +51,7 @@ from parti.entities._model.values.compare import (
 from parti.entities._model.values.decoding import SAVED
 from parti.entities._model.values.hints import cached, generic_parts, mentioned
 from parti.entities._model.values.lazy_imports import complete_imports, resolved
-from parti.entities._model.values.plain import RecordKey, hashable, pack, unpack
+from parti.entities._model.values.plain import RecordKey, hashable, pack, unpack, unsupported
 from parti.entities._model.values.scalars import as_builtin, base_of, is_value_type
 from parti.entities._model.values.sentinels import SentinelClass, class_of, is_sentinel
 
@@ -132,7 +132,7 @@ class Writer:
             return {"t": "text", "c": _name(cls, scope), "v": str(value)}
         if base_of(cls) in SCALARS and issubclass(cls, scope):
             return {"t": "scalar", "c": _name(cls, scope), "v": as_builtin(value)}
-        raise TypeError(f"a value of type {cls.__name__} cannot be sent or saved")
+        raise unsupported(value)
 
     def _container(self, value: Any, scope: Scope) -> dict[str, Any]:
         tag = next(tag for tag, base in _CONTAINERS.items() if isinstance(value, base))

@@ -59,4 +59,5 @@ def as_builtin(value: Any) -> Any:
 def is_value_type(cls: Any) -> bool:
     """Return whether the class is a library's type that can be created from its `str`."""
     in_package = cls.__module__.partition(".")[0] in _VALUE_PACKAGES
-    return cls is complex or (in_package and cls.__str__ is not object.__str__)
+    is_text = in_package and cls.__str__ is not object.__str__ and not hasattr(cls, "__next__")
+    return cls is complex or is_text

@@ -1,10 +1,10 @@
 """Encodes an argument or a result, but stops far above any size that could be sent."""
 
-from collections.abc import Generator, Iterable
 from typing import Any, Final
 
-from parti.entities._model.values import records, sizes
+from parti.entities._model.values import sizes
 from parti.entities._model.values.decoding import Reader
+from parti.entities._model.values.iterators import may_hold_iterator
 from parti.entities._model.values.plain import pack
 
 # No sidecar accepts a payload of half this size, and JSON is at most 2.25 times smaller than
@@ -28,9 +28,7 @@ class SentPacker:
         self._has_large_models = sizes.has_large_models(hint)
         self._pack_into = sizes.packer_for([hint], 2 * BYTES_MAX)
         self._last_bytes = 0
-        # pydantic holds such a field as an iterator, which a second attempt would find empty.
-        classes = (x.cls for _, choices in records.places(hint) for x in choices)
-        self._has_iterators = any(cls in (Iterable, Generator) for cls in classes)
+        self._has_iterators = may_hold_iterator(hint)  # a second attempt would find them empty
 
     def packed(self, value: Any) -> bytes:
         """Return what `pack` returns, or raise TooLargeError."""
