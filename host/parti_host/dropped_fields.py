@@ -5,7 +5,14 @@ from typing import Final
 
 import msgspec
 
-from parti.entities._hosting import EntryMark, Logs, LogsAndMaps, NewerFields, entry_as_json, to_json
+from parti.entities._hosting import (
+    EntryMark,
+    Logs,
+    LogsAndMaps,
+    NewerFields,
+    entry_as_json,
+    to_json,
+)
 from parti_host.kinds import RemoteKind
 from parti_host.lines import Line
 

@@ -158,3 +158,28 @@ async def test_a_conversion_names_the_older_entries_and_adds_no_state(box, app):
     assert (await run(box, "convert", "Log")).exit_code == 0
     assert [(x["version"], x["value"]) for x in await read(app)] == [(2, 9), (2, 3)]
     assert app.seen[-1]["state"] == {}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("spelling", [1, 1.0])
+async def test_a_turn_that_drops_a_field_of_an_entry_waits_until_that_is_gone(box, app, spelling):
+    runs = []
+
+    async def replace(turn):
+        runs.append(found := (await fetch(turn, {})).body["entries"])
+        done = {"ok": 0, "set": {"events": {"b": {}}}}
+        lost = [{"zone": spelling} for one in found if one["key"] == "b"]
+        return {"busy": "it replaces", "drops": {"events": lost}, "instead": done} if lost else done
+
+    async def attempt():
+        payload = json.dumps({"call": "Log.replace", "id": "id"})
+        return [*json.loads((await box.client.send(key="k", payload=payload)).payload)]
+
+    app.turns["replace"] = replace
+    await box.restart()
+    await change(app, set={"events": {key: {"zone": 1} for key in "ab"}})
+    assert await attempt() == ["busy"]
+    await change(app, delete={"events": ["a"]})
+    assert (await attempt(), len(runs)) == (["busy"], 1)
+    await change(app, delete={"events": ["b"]})
+    assert (await attempt(), len(runs)) == (["ok"], 2)
