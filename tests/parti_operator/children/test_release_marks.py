@@ -21,4 +21,5 @@ IMAGE = {"image": "example/parti-sidecar:pinned"}
 )
 def test_the_pod_spec_hash_is_stable_across_releases(spec, stored) -> None:
     """Existing StatefulSets carry it. If it changed, all clusters would be rolled at once."""
+    spec = {"timeouts": {"workerGrace": "5s"}, **spec}  # the default that 0.15 stored in each
     assert pod_spec_hash(parse(particluster(**spec), "example/parti-sidecar:newest")) == stored
