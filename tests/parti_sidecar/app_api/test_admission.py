@@ -16,7 +16,7 @@ LEASE_MS = 1_000
 
 @pytest.mark.parametrize(("pause_ms", "admitted"), [(LEASE_MS - 1, [b"next"]), (LEASE_MS, [])])
 async def test_a_pause_after_the_arrival_of_a_frame_counts_against_the_lease(pause_ms, admitted):
-    bench, wire, frames = make_bench(), Mock(), []
+    bench, wire, frames = make_bench(), Mock(silence_left_ms=lambda: 0), []
     bench.lease(LEASE_MS)
     writers = Writers(lambda: bench.now_ms, Mock())
     writers.router = bench.router
