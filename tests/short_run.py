@@ -20,7 +20,7 @@ from tests.support.layout import ROOT
 
 # Changes count from this commit. Advance it when they make the run too long. Any chosen test that
 # has not passed by then is left to `.ci/full`.
-BASE: Final = "44681ac44acee48b597d6eb8f8e9f6fa3d71954f"
+BASE: Final = "de9012e9df3902ab6e3a9a8bc382a38709471fec"
 
 
 @dataclass(frozen=True, slots=True)
