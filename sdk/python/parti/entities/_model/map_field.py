@@ -131,7 +131,7 @@ class MapField(LogField):
         return self._codec.decode(state)[self.name], state, unknown
 
     def may_be_computed(self, entry: Entry, state: bytes) -> bool:
-        """Return whether `load` may have added a default that the next read would compute anew."""
+        """Return whether `load` may have added a default that the next read would compute again."""
         return self._has_computed_defaults and self._codec.saved_form(state) != entry.data
 
     @cached_property
