@@ -52,7 +52,9 @@ async def flood_and_check_neighbor(box):
 @pytest.mark.parametrize("url", DATABASES, indirect=True)
 async def test_a_backlog_keeps_its_order_and_hides_no_tell_of_a_neighbor(box, store):
     await flood_and_check_neighbor(box)
-    sizes = [window.rows_max for windows, _ in store.calls["due"] for window in windows]
+    # The search for failing rows has its own limit, and also reads rows that are not due yet.
+    polls = [windows for windows, until_ms in store.calls["due"] if until_ms <= box._now_s * 1000]
+    sizes = [window.rows_max for windows in polls for window in windows]
     assert max(sizes) <= limits.DUE_PER_ENTITY_MAX, "the store did not filter"
 
 

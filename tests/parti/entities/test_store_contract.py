@@ -119,12 +119,12 @@ async def take_without_serial(self, cluster_id, fences):
 
 
 _RESULTS = {"identity": "", "kept": {}, "keeps_any": False, "stored_sizes": {}}
-_RESULTS |= dict.fromkeys(
-    ["kinds", "releases", "pending", "spans", "stored_fences", "blocked_sequences"], ()
-)
+_RESULTS |= dict.fromkeys(["kinds", "releases", "spans", "stored_fences", "blocked_sequences"], ())
 _RESULTS |= dict.fromkeys(["add_release", "prune"])
 FAULTS = {
     **{name: returning(name, [] if x == () else x) for name, x in _RESULTS.items()},
+    # Without its own `spans`, the store would be refused before the contract reads anything.
+    "pending": returning("pending", []) | {"spans": MemoryStore.spans},
     **{x: dropping(x) for x in ("revisions", "tells", "calls", "erased", "receipts_until_ms")},
     **{name: ignoring(name) for name in ("filter", "bytes_max")},
     "verbatim": {"load": load_without_revisions},
