@@ -10,7 +10,7 @@ from typing import Final
 
 from parti_common.text.escapes import visible
 
-_LOGGERS: Final = ("client", "entities", "feeds", "items", "kv", "worker")
+_LOGGERS: Final = ("client", "entities", "feeds", "items", "kv", "nats", "worker")
 
 
 def _is_customized(name: str) -> bool:
