@@ -35,9 +35,14 @@ class Importer(parti.Entity):
 
 
 @pytest.fixture
-async def box(monkeypatch):
+def batcher():
+    return Batcher(count_letters)
+
+
+@pytest.fixture
+async def box(monkeypatch, batcher):
     monkeypatch.setenv("PARTI_ENTITY_REPAIRS", "true")
-    async with Sandbox(Library, Importer, lifespan=nullcontext(Batcher(count_letters))) as sandbox:
+    async with Sandbox(Library, Importer, lifespan=nullcontext(batcher)) as sandbox:
         yield sandbox
 
 
@@ -83,13 +88,13 @@ async def test_invalid_requests_are_rejected_and_save_nothing(box, monkeypatch):
 
 
 @pytest.mark.slow
-async def test_a_full_queue_fails_a_call_and_only_delays_a_tell(box, monkeypatch):
-    monkeypatch.setattr(library, "batcher", Batcher(count_letters, waiting_max=0))
+async def test_a_full_queue_fails_a_call_and_only_delays_a_tell(box, batcher, monkeypatch):
+    monkeypatch.setattr(batcher, "_waiting_max", 0)
     with pytest.raises(parti.HandlerFailed, match="BusyError"):
         await found(box, "acme", "a")
     await box.entity(Importer, "a").send("acme", "late")
     await box.advance(10)
-    monkeypatch.setattr(library, "batcher", Batcher(count_letters))
+    monkeypatch.setattr(batcher, "_waiting_max", 256)
     assert await found(box, "acme", "a") == []
     await box.run_for(600)
     assert await found(box, "acme", "a") == [(0, "late")]
