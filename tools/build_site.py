@@ -67,7 +67,7 @@ def write_project(folder: Path) -> Path:
             target.write_text(pages[path], encoding="utf-8")
         else:
             shutil.copyfile(ROOT / path, target)
-    config = yaml.safe_load(_read("tools/site.yml").replace("$ROOT", str(ROOT)))
+    config = yaml.safe_load(_read("tools/site.yml"))
     sections = navigation(_read("docs/README.md"))
     config["nav"] = [{"Home": "index.md"}, {"Contents": "contents.md"}, *sections]
     (folder / "mkdocs.yml").write_text(yaml.safe_dump(config), encoding="utf-8")

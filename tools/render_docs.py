@@ -50,7 +50,7 @@ from parti_sidecar.rpc.status import CODES
 if not __package__:  # started as a script, which has only its own folder on the path
     sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from tools import limit_tables
+from tools import limit_tables, python_api
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
@@ -481,6 +481,7 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "errors": errors,
     "partition-life": partition_life,
     **{name: partial(limits, rows) for name, rows in limit_tables.TABLES.items()},
+    **{f"python-{name}": partial(python_api.section, name) for name in python_api.SECTIONS},
 }
 
 

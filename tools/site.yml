@@ -17,20 +17,3 @@ markdown_extensions:
 plugins:
   - search:
       separator: '[\s\-,:!=\[\]()"`/?]+|\.(?!\d)'
-  - mkdocstrings:
-      handlers:
-        python:
-          paths: [$ROOT/sdk/python, $ROOT/common]
-          options:
-            preload_modules: [parti_common]
-            heading_level: 3
-            show_root_heading: true
-            show_source: false
-            show_bases: false
-            show_if_no_docstring: true
-            show_signature_annotations: true
-            separate_signature: true
-            merge_init_into_class: true
-            inherited_members: true
-            members_order: source
-            filters: ["!^_"]

@@ -27,7 +27,7 @@ from tests.manual.commands import wrong_command
 from tests.manual.pages import CODE_PAGES, PAGES, ROOT, product_strings, words
 from tests.support.layout import SOURCE_FOLDERS
 from tests.surface.removals import removed
-from tools import render_docs
+from tools import python_api, render_docs
 
 PACKAGES = {path.name for folder in SOURCE_FOLDERS for path in (ROOT / folder).iterdir()}
 TABLES = {f"parti_{name}" for name in ("call", "due", "entity", "receipt", "release", "serial")}
@@ -93,6 +93,23 @@ def test_tables_hold_what_the_code_holds() -> None:
     assert all(f"| `{name}` |" in metrics for name in METRICS)
     reasons = [name.removeprefix("REASON_") for name in errors_pb2.Reason.keys()]  # noqa: SIM118
     assert all(f"| `{name}` |" in errors for name in reasons if name != "OK")
+
+
+@pytest.mark.slow
+def test_the_python_reference_has_signatures_with_values_and_docstrings() -> None:
+    page = python_api.section("entity-worker")
+    assert "\n    drain_timeout: float | timedelta = 30.0,\n" in page
+    assert "\n- `*kinds`: the entity classes;" in page
+    assert "It extends `parti.Worker`." in page
+    assert "run_forever" not in page
+    assert "async def send(" in python_api.section("sending")
+
+
+def test_a_docstring_becomes_markdown() -> None:
+    docstring = "Add.\n\n    add(1)\n\nArgs:\n    count: how\n        many.\n    to: where."
+    assert python_api.markdown(docstring) == (
+        "Add.\n\n```python\nadd(1)\n```\n\nArguments:\n\n- `count`: how many.\n- `to`: where."
+    )
 
 
 def test_every_command_has_its_help_on_the_page() -> None:
@@ -178,6 +195,7 @@ def test_settings_and_fields_named_on_pages_exist() -> None:
         word
         for page in PAGES
         if page not in CODE_PAGES  # they name functions, which test_architecture.py checks
+        if page.parent.name != "python"  # generated from signatures and docstrings
         if page.name != "CHANGELOG.md"  # it names what a release has removed
         for word in words(page)
         if re.fullmatch(r"[a-z]+(?:_[a-z0-9]+)+", word)

@@ -92,8 +92,8 @@ async def test_a_reader_finds_an_answer_without_a_network(page: Page) -> None:
     await expect(sidebar.get_by_role("link", name="Runbooks")).to_be_visible()
     await expect(sidebar.get_by_role("link", name="Python API")).to_be_hidden()
     await sections.filter(has_text="Appendix").click()
-    await sidebar.get_by_role("link", name="Python API").click()
-    await expect(page.locator('.doc-function:has([id="parti.Client.send"])')).to_contain_text("key")
+    await sidebar.get_by_role("link", name="Python: clients and workers").click()
+    await expect(page.locator("#clientsend + div")).to_contain_text("key")
 
     assert [url for url in requests if not url.startswith("http://127.0.0.1:")] == []
     assert errors == []

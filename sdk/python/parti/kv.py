@@ -1,11 +1,14 @@
 """The argument and result types of `client.kv`.
 
-from parti import kv
+    from parti import kv
 
-entry = await client.kv.get("config")
-await client.kv.txn(
-    compare=[kv.Compare("config", value="old")], then=[kv.Put("config", "new")]
-)
+    entry = await client.kv.get("config")
+    await client.kv.txn(
+        compare=[kv.Compare("config", value="old")],
+        then=[kv.Put("config", "new")],
+    )
+
+`Kv` is the class of `client.kv` itself.
 """
 
 from parti._kv.client import Kv
