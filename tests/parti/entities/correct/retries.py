@@ -37,11 +37,12 @@ def run(seed, first, second, folder, story):
     """Send a request to one process, and its retry and a different request to the other."""
     application = first_application(random := Random(seed))
     values = application.some_line(random, sets_computed=random.random() < 0.5)
-    # Only a pydantic model knows whether its caller has set a field with a computed default.
+    # Only a pydantic model knows whether its caller has set a time. The UUIDs are not random ones.
     fields = application.fields
     paths = [*fields["Line"], *(f"detail.{name}" for name in fields["Detail"])]
     is_model = application.library == "pydantic"
-    unknown = {x for x in paths if application.type_at(x).is_computed and not is_model}
+    computed = {x for x in paths if application.type_at(x).is_computed and not is_model}
+    unknown = {x for x in computed if application.type_at(x).hint != "uuid.UUID"}
     path = random.choice([x for x in paths if x not in unknown] or paths)
     kind = application.type_at(path)
     other = random.choice([x for x in kind.values if x != values.get(path, kind.values[0])])
@@ -55,7 +56,7 @@ def run(seed, first, second, folder, story):
     assert send(first, values) == [[1, "set"]]
     answers = send(second, retry, changed)
     assert answers[0][0] == 1, "an equal retry"
-    assert (answers[0][1] == "set") == (unknown <= values.keys()), "the same reminder"
+    assert (answers[0][1] == "set") == (computed <= values.keys()), "the same reminder"
     assert ("CONFLICT" in str(answers[1][0])) == (path not in unknown), "another request"
     assert "other arguments" in answers[1][1], "another reminder"
 

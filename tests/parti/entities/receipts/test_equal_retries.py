@@ -3,6 +3,7 @@
 import dataclasses
 import itertools
 import re
+import uuid
 from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any
@@ -171,6 +172,52 @@ async def test_a_computed_time_or_id_outside_pydantic_is_no_conflict(record):
             await entity.buy({"a": [record(6)]})
 
 
+def with_id(factory):
+    field = dataclasses.field(default_factory=factory)
+    return dataclasses.make_dataclass(
+        "Payment", [("id", UUID | None if factory is uuid4 else str, field)]
+    )
+
+
+NAMED = [uuid.uuid5(uuid.NAMESPACE_URL, name) for name in "ab"]
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize(
+    ("factory", "ids"),
+    [
+        (uuid4, NAMED),
+        (lambda: str(uuid4()), ["order-1", "order-2"]),
+        (lambda: uuid.uuid7().hex, [x.hex for x in NAMED]),
+    ],
+)
+async def test_an_id_that_the_factory_cannot_return_is_compared(factory, ids):
+    async with Sandbox(kind := shop(record := with_id(factory))) as box:
+        entity, other = (box.entity(kind, key, call_id="1") for key in "ab")
+        assert [await other.buy(record()) for _ in range(2)] == [1, 1]
+        assert [await entity.buy(record(ids[0])) for _ in range(2)] == [1, 1]
+        for different in (record(ids[1]), record()):
+            with pytest.raises(parti.NotExecuted, match="other arguments"):
+                await entity.buy(different)
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize(
+    "factory",
+    [
+        lambda: uuid4().hex[:8],
+        lambda: f"order-{uuid4()}",
+        lambda: str(id(uuid4())) + str(computed()),
+        lambda: str(computed()),
+        lambda: ascii(uuid4()),
+    ],
+)
+async def test_any_text_may_come_from_another_factory(factory):
+    async with Sandbox(kind := shop(record := with_id(factory))) as box:
+        entity = box.entity(kind, "a", call_id="1")
+        assert [await entity.buy(record()) for _ in range(2)] == [1, 1]
+
+
 async def test_an_unnamed_reminder_never_replaces_one_with_another_id():
     class Desk(parti.Entity):
         async def expire(self, ticket: Ticket) -> None: ...
@@ -184,14 +231,27 @@ async def test_an_unnamed_reminder_never_replaces_one_with_another_id():
             await box.entity(Desk, "a").hold(2)
 
 
-async def test_a_json_caller_may_send_a_set_in_any_order():
-    async def buy(order):
-        call = msgspec.json.encode({"call": "Shop.buy", "args": [order], "id": "1"})
-        answer = msgspec.json.decode((await box.client.send(key="a", payload=call)).payload)
-        return answer.get("ok") or answer["code"]
+async def buy_as_json(box, order):
+    call = msgspec.json.encode({"call": "Shop.buy", "args": [order], "id": "1"})
+    answer = msgspec.json.decode((await box.client.send(key="a", payload=call)).payload)
+    return answer.get("ok") or answer["code"]
 
+
+async def test_a_json_caller_may_send_a_set_in_any_order():
     async with Sandbox(shop(Order)) as box:
-        assert [await buy({"roles": x}) for x in (UP, DOWN, [0])] == [1, 1, "CONFLICT"]
+        answers = [await buy_as_json(box, {"roles": x}) for x in (UP, DOWN, [0])]
+        assert answers == [1, 1, "CONFLICT"]
+
+
+@pytest.mark.parametrize("given", [{}, {"serial": -1}])
+async def test_a_json_caller_has_set_what_it_sends(given):
+    @dataclasses.dataclass
+    class Pass(Ticket):
+        roles: frozenset[int] = frozenset()
+
+    orders = [{"roles": UP, **given}, {"roles": DOWN, **given}, {"roles": UP, "serial": -2}]
+    async with Sandbox(shop(Pass)) as box:
+        assert [await buy_as_json(box, {"cents": 5, **x}) for x in orders] == [1, 1, "CONFLICT"]
 
 
 def test_the_two_orders_of_a_set_differ():

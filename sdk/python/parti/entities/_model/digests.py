@@ -6,25 +6,16 @@ of one form are compared. `docs/reference/stored-formats.md` lists the forms.
 A default such as the time of creation changes when a request is parsed again. So a digest has one
 hash of what the caller has set. A request that was read back from a file has set every field, so
 a digest has a second hash of all values. Arguments are equal if either hash is.
-
-Only a pydantic model knows what was set. In any other record, a time or an id whose default is
-computed may differ in a true retry, so it does not prove that a call is another request.
 """
 
 import operator
 from collections.abc import Iterator, Mapping
-from datetime import date, time
 from typing import Any, Final
-from uuid import UUID
 
 import msgspec
 from xxhash import xxh3_64_digest
 
-from parti.entities._model.newer_attributes import (
-    constant_defaults,
-    has_computed_default,
-    unset_names,
-)
+from parti.entities._model.newer_attributes import constant_defaults, unset_names
 from parti.entities._model.values import records
 from parti.entities._model.values.compare import CONTAINERS, IMMUTABLE, SCALARS
 from parti.entities._model.values.hints import per_class
@@ -35,7 +26,6 @@ SINGLE: Final = b"py"  # the form with one hash
 DOUBLE: Final = b"pp"  # the form with two
 _HASH_BYTES: Final = 8
 _CLASS, _SET, _DICT, _EXTRA, _UNSET = range(5)  # keys that no field can have
-_TIMES_AND_IDS: Final = (date, time, UUID, str, bytes, int, float)
 
 _pack_sorted: Final = msgspec.msgpack.Encoder(enc_hook=to_packable, order="sorted").encode
 
@@ -73,26 +63,11 @@ def needs_one_hash(hint: Any) -> bool:
     return all(x.cls in IMMUTABLE or (x.cls in (list, tuple) and x.args) for x in choices)
 
 
-def absent_fields(value: Any, sent: bytes) -> Iterator[tuple[int, str]]:
-    """Yield the fields of a decoded value that its encoding lacks, so that decoding filled them."""
-    for one, node in in_plain(value, unpack(sent), saved=True):
+def sent_fields(value: Any, sent: Any) -> Iterator[tuple[tuple[int, str], bool]]:
+    """Yield the fields of a decoded value, each with whether its plain form `sent` has it."""
+    for one, node in in_plain(value, sent, saved=True):
         for name, field in (records.fields(type(one)) or {}).items():
-            if field.key not in node:
-                yield id(one), name
-
-
-def possibly_computed(value: Any) -> Iterator[tuple[int, str]]:
-    """Yield the fields outside of pydantic models that may hold a computed time or id."""
-    for one in objects_in(value):
-        for name in _computed_fields(type(one)):
-            if isinstance(getattr(one, name, None), _TIMES_AND_IDS):
-                yield id(one), name
-
-
-@per_class
-def _computed_fields(cls: Any) -> list[str]:
-    declared = () if records.is_model(cls) else constant_defaults(cls)
-    return [name for name, _, _ in declared if has_computed_default(cls, name)]
+            yield (id(one), name), field.key in node
 
 
 def two_hashes(arguments: Named, absent: Absent) -> bytes:

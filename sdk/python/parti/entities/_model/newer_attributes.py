@@ -98,7 +98,7 @@ def constant_defaults(cls: Any) -> list[tuple[str, str, Any]]:
 
 def has_computed_default(cls: Any, name: str) -> bool:
     """Return whether a field's factory is a function that can read anything, such as the clock."""
-    factory = _function_factory(cls, name)
+    factory = function_factory(cls, name)
     code = getattr(factory, "__code__", None)
     if code is None or any(map(inspect.iscode, code.co_consts)):
         return factory is not None
@@ -107,11 +107,11 @@ def has_computed_default(cls: Any, name: str) -> bool:
 
 def _constant_default(cls: Any, name: str) -> Any:
     """Return a field's default, or MISSING if its factory is no class, such as `list`."""
-    is_computed = _function_factory(cls, name) is not None
+    is_computed = function_factory(cls, name) is not None
     return records.MISSING if is_computed else records.default(cls, name, {})
 
 
-def _function_factory(cls: Any, name: str) -> Any:
+def function_factory(cls: Any, name: str) -> Any:
     """Return the factory of a field's default, or None if it has none or that is a class."""
     if records.is_model(cls):
         factory = cls.model_fields[name].default_factory
