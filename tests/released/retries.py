@@ -48,6 +48,7 @@ ARGUMENTS = {
     "line": lambda cents: Line(cents, ROLES),
     "fixed": lambda cents: Fixed(cents=cents),
     "stamped": lambda cents: Stamped(cents=cents),
+    "given": lambda cents: Stamped(cents=cents, id=uuid.UUID(int=1)),
     "grant": lambda cents: Grant(cents=cents, roles=ROLES),
 }
 
@@ -69,6 +70,9 @@ class Till(parti.Entity):
         return self._count()
 
     async def stamped(self, _given: Stamped) -> int:
+        return self._count()
+
+    async def given(self, _given: Stamped) -> int:
         return self._count()
 
     async def grant(self, _given: Grant) -> int:
@@ -106,7 +110,8 @@ async def serve(url, seconds, calls):
                 answers.append(await box.entity(Till, key).read())
             else:
                 reply = await box.client.send(key=key, payload=bytes.fromhex(payload))
-                answer = msgspec.msgpack.decode(reply.payload)
+                is_json = reply.payload.startswith(b"{")
+                answer = (msgspec.json if is_json else msgspec.msgpack).decode(reply.payload)
                 answers.append(answer.get("ok") or answer.get("code") or answer)
     return answers
 

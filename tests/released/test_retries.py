@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.process, pytest.mark.external, pytest.mark.timeout(900
 PYDANTIC = ("pydantic", "pydantic_core", "annotated_types", "typing_inspection")
 HASH_SEEDS = itertools.count(1)
 # The arguments for which a worker notices another request under an id of the other release.
-COMPARED = {"new": {"number", "line", "fixed"}, "old": {"number"}}
+COMPARED = {"number", "line", "fixed", "given"}
 
 
 @pytest.fixture(scope="module")
@@ -52,6 +52,7 @@ def test_a_retry_gets_the_first_answer_at_the_other_release(
         url = f"sqlite:///{tmp_path}/entities.db"
         return run(versions[worker], "serve", url, str(seconds), json.dumps(calls))
 
+    serve("old", 0, [("other", "ensure")])  # the cluster has run 0.15
     cases = [*itertools.product(retries.ARGUMENTS, versions, versions)]
     calls = [("-".join(case), payloads[case[1]][case[0]][0]) for case in cases]
     assert serve(first, 0, [*calls, ("meter", "ensure")]) == [1] * len(cases) + [None]
@@ -59,6 +60,19 @@ def test_a_retry_gets_the_first_answer_at_the_other_release(
     calls = [("-".join(x), payloads[x[2]][x[0]][which]) for x in cases for which in (1, 2)]
     again = [("meter", "ensure")] * (second == "new")  # 0.15 would start the periods again
     *answers, ticks = serve(second, 30, [*calls, *again, ("meter", "wait")])
-    expected = {x: (1, "CONFLICT" if x[0] in COMPARED[second] else 1) for x in cases}
+    expected = {x: (1, "CONFLICT" if x[0] in COMPARED else 1) for x in cases}
     assert dict(zip(cases, itertools.batched(answers, 2, strict=False), strict=False)) == expected
     assert ticks == 3
+
+
+@pytest.mark.parametrize(("first", "second"), [("old", "new"), ("new", "old")])
+def test_json_with_a_set_is_compared_at_the_other_release(versions, first, second, tmp_path):
+    def serve(worker, *amounts):
+        arguments = ([{"cents": x, "roles": ["b", "a"]}] for x in amounts)
+        calls = (json.dumps({"call": "Till.grant", "args": x, "id": "1"}) for x in arguments)
+        calls = json.dumps([("a", x.encode().hex()) for x in calls])
+        return run(versions[worker], "serve", f"sqlite:///{tmp_path}/entities.db", "0", calls)
+
+    serve("old")
+    assert serve(first, 1) == [1]
+    assert serve(second, 1, 2) == [1, "CONFLICT"]

@@ -17,6 +17,7 @@ import pytest
 import parti
 from parti.entities._model import digests
 from parti.entities._model.kinds import kind_for
+from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 
 NUMBERS = itertools.count()
@@ -271,3 +272,31 @@ def test_a_digest_of_another_form_proves_nothing():
     single, double = (kind_for(shop(x)).methods["buy"].digest(([1], {})) for x in (int, Any))
     assert not digests.differ(single, double)
     assert not digests.are_equal(single, double)
+
+
+async def store_of_0_15():
+    store = MemoryStore()
+    await store.add_release(b'{"kinds":{},"retired":[]}')
+    return store
+
+
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("later_s", [0, 3600])
+async def test_the_digest_for_0_15_does_not_replace_the_exact_one(later_s):
+    """That of 0.15 cannot be compared with a request that has a computed default or a set."""
+    first = Order(serial=-1, first=Line(serial=-1), lines=[])
+    async with Sandbox(kind := shop(Order), store=await store_of_0_15()) as box:
+        entity = box.entity(kind, "a", call_id="1")
+        assert await entity.buy(first) == 1
+        await box.advance(later_s)
+        await box.move("a")
+        assert await entity.buy(first) == 1
+        with pytest.raises(parti.NotExecuted, match="other arguments"):
+            await entity.buy(Order(cents=2))
+
+
+async def test_a_repeated_answer_has_no_digest():
+    async with Sandbox(shop(Order), store=await store_of_0_15()) as box:
+        orders = ({"call": "Shop.buy", "args": [{"roles": x}], "id": "1"} for x in (UP, DOWN))
+        sent = [await box.client.send(key="a", payload=msgspec.json.encode(x)) for x in orders]
+        assert [x.payload for x in sent] == [b'{"ok":1}'] * 2

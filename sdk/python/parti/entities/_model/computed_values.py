@@ -6,6 +6,7 @@ if the factory cannot have returned it. Calling a factory twice proves nothing: 
 `os.getpid` return equal values, and other ones for a retry.
 """
 
+import builtins
 import dis
 import uuid
 from collections.abc import Callable, Iterator
@@ -70,7 +71,7 @@ def _globals_called(function: object) -> list[object]:
     for step in dis.get_instructions(function):
         name = step.argval
         if step.opname == "LOAD_GLOBAL":
-            used.append(function.__globals__.get(name, function.__builtins__.get(name)))
+            used.append(function.__globals__.get(name, vars(builtins).get(name)))
         elif step.opname == "LOAD_ATTR" and used and isinstance(used[-1], ModuleType):
             used[-1] = vars(used[-1]).get(name)
         elif step.opname not in _CALL_OPERATIONS and (step.opname, name) != ("LOAD_ATTR", "hex"):

@@ -61,6 +61,7 @@ class Releases:
         common = self._common
         await self._check_encoding()
         history = History(rows := await common.ask(common.database.releases()))
+        common.had_earlier_release = any(x.serial is None for x in history.recorded)
         DeclaredFields(rows).inform_conversions(self._kinds.values())
         saved = await common.ask(common.database.kinds())
         gone, new = history.renamed_kinds(self._own, saved)
