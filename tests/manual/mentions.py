@@ -48,6 +48,14 @@ def _is_secret(name: str) -> bool:
     return in_cart or f"secretName: {name}\n" in _text("docs/run/backups.md")
 
 
+def _is_application(module: str) -> bool:
+    """Return whether a module of the project, or a file of the manual's skeleton, has an `app`."""
+    files = blocks(DOCS / "build/entities/service.md", "python")
+    first_line = f"# {module.replace('.', '/')}.py\n"
+    is_shown = any(code.startswith(first_line) and "\napp = " in code for code in files)
+    return is_shown or pydoc.locate(f"{module}.app") is not None
+
+
 def _is_call(name: str) -> bool:
     kind, _, method = name.partition(".")
     return hasattr(getattr(twin, kind, None), method)
@@ -65,7 +73,7 @@ _MENTIONS: dict[str, tuple[str, Callable[[str], bool]]] = {
         r" ((?:charts|manifests|examples|tools|tests)/[\w./-]+)",
         lambda name: (ROOT / name).exists(),
     ),
-    "application": (r"uvicorn (\S+):app", lambda name: pydoc.locate(f"{name}.app") is not None),
+    "application": (r"uvicorn (\S+):app", _is_application),
     "name": (r"-m pydoc (\S+)", lambda name: pydoc.locate(name) is not None),
     "test": (r"::(test_\w+)", _in("tests/**/test_*.py", "def {}(")),
     "marker": (r"^pytest -m (\w+)", _in("pyproject.toml", '"{}: ')),

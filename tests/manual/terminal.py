@@ -47,6 +47,7 @@ def follow(page: Path, folder: Path, without: str = "", killed_key: str = "") ->
     for language, text in fenced(whole.replace(section(whole, without), "") if without else whole):
         if language == "python":
             name, _, code = text.removeprefix("# ").partition("\n")
+            (folder / name).parent.mkdir(exist_ok=True)
             (folder / name).write_text(code)
         for pasted in commands(f"```{language}\n{text}```"):
             kills = killed_key and pasted.command.startswith("parti dev kill ")

@@ -37,6 +37,13 @@ RUN: dict[str, dict[str, str]] = {
     "docs/build/entities/index.md": dict.fromkeys(
         ("python", "console"), "manual/test_entity_pages.py"
     ),
+    "docs/build/entities/service.md": dict.fromkeys(
+        ("python", "console"), "manual/test_entity_pages.py"
+    ),
+    "docs/build/entities/data.md": dict.fromkeys(
+        ("python", "console"), "manual/test_entity_pages.py"
+    ),
+    "docs/build/entities/other-systems.md": {"python": "manual/test_recipes.py"},
     "docs/build/entities/together.md": dict.fromkeys(
         ("python", "console", "sh", "sql"), "manual/test_together.py"
     ),
@@ -139,10 +146,6 @@ RUN: dict[str, dict[str, str]] = {
         "console": "kube/scenarios/test_autoscaling.py",
     },
     "docs/run/backups.md": {"console": _TO_PRODUCTION},
-    "docs/start/tutorial.md": {
-        "python": "examples/test_tutorial.py",
-        "console": "examples/test_tutorial.py",
-    },
     "examples/docs/README.md": {"sh": "examples/docs/test_browser.py"},
     "sdk/go-worker/README.md": dict.fromkeys(("go", "sh"), "sdks/test_go_worker_readme.py"),
     "sdk/go/README.md": {"go": "sdks/test_go_readme.py", "sh": "sdks/test_go_readme.py"},

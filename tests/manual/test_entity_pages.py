@@ -1,90 +1,111 @@
-"""The three pages on entities, followed as a reader would."""
+"""The path through the pages on entities, followed as a reader would."""
 
-import re
-import sys
-from contextlib import nullcontext
+from datetime import timedelta
 from pathlib import Path
-from types import ModuleType, SimpleNamespace
-from unittest.mock import AsyncMock
+from types import ModuleType
+from unittest.mock import Mock
 
 import pytest
+from httpx import ASGITransport, AsyncClient
 
+import parti
+from parti import Reason
 from parti.entities.testing import Sandbox
 from parti_cli.dev.cluster import DevCluster
-from tests.kube.scenarios.console import commands, difference
+from tests.kube.scenarios.console import commands, difference, section
 from tests.manual.page_modules import module
-from tests.manual.pages import DOCS, blocks, written
+from tests.manual.pages import DOCS, ROOT, blocks, written
 from tests.manual.terminal import follow, type_in
 
+BASICS, SERVICE, DATA, RELEASE = (
+    DOCS / "build/entities" / name for name in ("index.md", "service.md", "data.md", "versions.md")
+)
 
-def from_guide(monkeypatch: pytest.MonkeyPatch, name: str) -> ModuleType:
-    (code,) = (
-        x
-        for x in blocks(DOCS / "build/entities/index.md", "python")
-        if x.startswith(f"# {name}.py")
-    )
-    return module(monkeypatch, name, code)
+
+def from_page(monkeypatch: pytest.MonkeyPatch, page: Path, name: str) -> ModuleType:
+    (code,) = (x for x in blocks(page, "python") if x.startswith(f"# {name}.py"))
+    return module(monkeypatch, name.replace("/", "."), code)
+
+
+def type_all(folder: Path, text: str) -> None:
+    for pasted in commands(text):
+        assert not difference(pasted, type_in(folder, pasted.command))
 
 
 @pytest.mark.process
 @pytest.mark.timeout(300)
-def test_the_shop_and_its_repair_print_what_is_shown(tmp_path: Path) -> None:
+def test_the_basics_and_the_repair_print_what_is_shown(tmp_path: Path) -> None:
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
-        follow(DOCS / "build/entities/index.md", tmp_path)
-        for pasted in commands(written(DOCS / "on-call/repairs.md")):
-            assert not difference(pasted, type_in(tmp_path, pasted.command))
+        follow(BASICS, tmp_path, killed_key="alice")
+        type_all(tmp_path, written(DOCS / "on-call/repairs.md"))
+    assert (tmp_path / "cart.py").read_text() == (ROOT / "examples/cart/cart.py").read_text()
 
 
 @pytest.mark.slow
-def test_the_test_of_the_guide_passes_with_the_option_shown(tmp_path: Path) -> None:
-    page = DOCS / "build/entities/index.md"
-    for code in blocks(page, "python"):
-        (tmp_path / code.split()[1]).write_text(code)
-    (option,) = re.findall(r"pytest the option `(.*?)`", written(page))
-    assert "1 passed" in type_in(tmp_path, f"pytest {option} test_shop.py")
+async def test_each_purchase_postpones_the_expiry_of_the_cart(monkeypatch) -> None:
+    kind = from_page(monkeypatch, BASICS, "cart").Cart
+    async with Sandbox(kind) as sandbox:
+        cart = sandbox.entity(kind, "alice")
+        for hours, total in ((23, 1), (23, 2), (24, 0)):
+            await cart.add("apple")
+            await sandbox.run_for(timedelta(hours=hours))
+            assert await cart.total() == total
 
 
-async def test_an_order_repeats_only_its_failed_step_under_one_key(monkeypatch) -> None:
-    bank = SimpleNamespace(charge=AsyncMock(side_effect=[KeyError, "paid"]))
-    warehouse = SimpleNamespace(send=AsyncMock(side_effect=[ConnectionError, "parcel"]))
-    clients = SimpleNamespace(Bank=lambda: nullcontext(bank), Declined=KeyError)
-    clients.Warehouse = lambda: nullcontext(warehouse)
-    monkeypatch.setitem(sys.modules, "clients", clients)
-    orders = from_guide(monkeypatch, "orders")
-    order = orders.Order
-    async with Sandbox(order, lifespan=orders.connected) as sandbox:
-        await sandbox.entity(order, "7").place(900, "declined")
-        await sandbox.entity(order, "7").place(500, "home")
-        await sandbox.advance()
-        await sandbox.advance(1)
-    (_, charge), (first, second) = bank.charge.await_args_list, warehouse.send.await_args_list
-    assert first == second
-    assert charge.kwargs != first.kwargs
+@pytest.mark.process
+@pytest.mark.timeout(300)
+def test_the_skeleton_gets_its_second_release_and_starts_over(tmp_path: Path) -> None:
+    entities = tmp_path / "billing/entities.py"
+    with DevCluster(tmp_path / ".parti" / "dev"):
+        follow(SERVICE, tmp_path, without="Starting over")
+        released = entities.read_text()
+        entities.write_text(released.replace("credit", "prepaid"))
+        assert "Account.credit is gone" in type_in(tmp_path, "python test_shapes.py", exit_code=1)
+        entities.write_text(released)
+
+        store = "sqlite:///billing.db"
+        type_in(tmp_path, f"python -m parti.entities table {store} Account accounts credit:number")
+        follow(RELEASE, tmp_path)
+        type_in(tmp_path, "pytest --asyncio-mode=auto test_billing.py")
+        query = "python -m sqlite3 billing.db 'SELECT version, credit FROM accounts'"
+        assert type_in(tmp_path, query) == "(2, 105)\n"
+
+        type_all(tmp_path, section(written(SERVICE), "Starting over"))
+        assert type_in(tmp_path, query) == ""
 
 
 @pytest.mark.slow
-async def test_the_room_returns_its_latest_posts_and_pages(monkeypatch) -> None:
-    chat = from_guide(monkeypatch, "chat")
-    async with Sandbox(chat.Room) as sandbox:
-        room = sandbox.entity(chat.Room, "lobby")
-        assert [await room.say("ann", str(number)) for number in range(21)] == [*range(21)]
-        assert await room.latest() == await room.page(1)
-        assert await room.page(20) == [chat.Post("ann", "20")]
+@pytest.mark.parametrize(
+    ("error", "status"),
+    [
+        (parti.EntityError("no"), 422),
+        (parti.NotExecuted("", Reason.INVALID_ARGUMENT), 400),
+        (parti.NotExecuted("", Reason.CONFLICT), 409),
+        (parti.NotExecuted("", Reason.DEADLINE_EXCEEDED), 503),
+        (parti.HandlerFailed(""), 502),
+        (parti.UnknownOutcome("", Reason.HANDLER_FAILED), 504),
+    ],
+)
+async def test_each_error_has_its_status(monkeypatch, error, status) -> None:
+    from_page(monkeypatch, SERVICE, "billing/entities")
+    app = from_page(monkeypatch, SERVICE, "billing/web").app
+    app.state.client = Mock(entity=Mock(side_effect=error))
+    async with AsyncClient(transport=ASGITransport(app), base_url="http://localhost") as http:
+        assert (await http.post("/ann/purchases?article=tea")).status_code == status
+
+
+@pytest.mark.process
+@pytest.mark.timeout(300)
+def test_the_payments_are_reported_as_shown(tmp_path: Path) -> None:
+    with DevCluster(tmp_path / ".parti" / "dev"):
+        follow(DATA, tmp_path)
 
 
 @pytest.mark.slow
 async def test_the_wallet_counts_each_payment_and_refund_once(monkeypatch) -> None:
-    payments = from_guide(monkeypatch, "payments")
-    async with Sandbox(payments.Wallet) as sandbox:
-        wallet = sandbox.entity(payments.Wallet, "ann")
+    kind = from_page(monkeypatch, DATA, "payments").Wallet
+    async with Sandbox(kind) as sandbox:
+        wallet = sandbox.entity(kind, "ann")
         assert [await wallet.pay(name, 5) for name in "aab"] == [5, 5, 10]
         assert [await wallet.refund(name) for name in "bbc"] == [5, 5, 5]
-        assert await wallet.history("a") == {"b": payments.Payment(5, is_refunded=True)}
-
-
-@pytest.mark.process
-def test_an_attribute_is_renamed_as_shown(tmp_path: Path) -> None:
-    follow(DOCS / "build/entities/versions.md", tmp_path)
-    careless = (tmp_path / "shop_v1.py").read_text().replace("rebate", "discount")
-    (tmp_path / "shop.py").write_text(careless)
-    assert "Order.rebate is gone" in type_in(tmp_path, "python test_shapes.py", exit_code=1)
+        assert await wallet.latest() == ["paid a", "paid b", "refunded b"]

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.timeout(600)
 # Fragments use names such as `database`, and two examples may define the same name.
 MYPY_IGNORES = ("name-defined", "import-not-found", "import-untyped", "no-redef", "top-level-await")
 PYRIGHT_IGNORES = ("reportUndefinedVariable", "reportMissingImports", "reportRedeclaration")
-ENTITY_PAGES = ("README.md", "docs/start/tutorial.md", "docs/build/entities/web.md")
+ENTITY_PAGES = ("README.md", "docs/build/entities/index.md", "docs/build/entities/web.md")
 
 
 def programs() -> dict[str, str]:

@@ -1,17 +1,16 @@
-"""The recipes for entities, the page on query tables, and the shop's list."""
+"""The recipes for entities, the outbox, the page on query tables, and the shop's list."""
 
 import asyncio
 import json
 import random
 import shutil
 from contextlib import closing
-from datetime import date, timedelta
+from datetime import date
 from decimal import Decimal
 
 import pytest
 
 from examples.metering.metering import Event, Tenant
-from parti.entities.stores.sqlite import MemoryStore
 from parti.entities.testing import Sandbox
 from parti_cli.dev.cluster import DevCluster
 from tests.manual.page_modules import module
@@ -23,12 +22,13 @@ from tests.support.postgres import running_postgres
 from tests.support.seeds import chosen_seeds
 
 RECIPES = DOCS / "build/entities/recipes.md"
+OTHER_SYSTEMS = DOCS / "build/entities/other-systems.md"
 READER = ROOT / "examples/accounts/accounts_csv.py"
 
 
-def recipe(monkeypatch, name):
+def recipe(monkeypatch, name, page=RECIPES):
     module(monkeypatch, READER.stem, READER.read_text())
-    (code,) = (x for x in blocks(RECIPES, "python") if x.startswith(f"# {name}.py"))
+    (code,) = (x for x in blocks(page, "python") if x.startswith(f"# {name}.py"))
     return module(monkeypatch, name, code)
 
 
@@ -107,15 +107,6 @@ async def test_the_import_counts_existing_accounts_apart(monkeypatch, capsys):
     assert "2 accounts imported, 1 existing" in capsys.readouterr().out
 
 
-async def test_a_session_expires_after_thirty_days_without_a_visit(monkeypatch):
-    session, store = recipe(monkeypatch, "sessions").Session, MemoryStore()
-    async with Sandbox(session, store=store) as sandbox:
-        for visits, days in enumerate((29, 29, 30), 1):
-            assert await sandbox.entity(session, "a").visit() == visits
-            await sandbox.advance(timedelta(days))
-    assert await store.keys("Session") == []
-
-
 @pytest.mark.slow
 @pytest.mark.seeded
 @pytest.mark.parametrize("seed", chosen_seeds(1, new=10))
@@ -142,7 +133,8 @@ async def test_the_outbox_delivers_each_event_once_and_in_order(monkeypatch, see
     async with await asyncio.start_server(serve, "127.0.0.1") as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
         monkeypatch.setenv("no_proxy", "*")
-        outbox, emails = recipe(monkeypatch, "outbox"), [f"{n}@example.com" for n in range(12)]
+        outbox = recipe(monkeypatch, "outbox", OTHER_SYSTEMS)
+        emails = [f"{n}@example.com" for n in range(12)]
         api = outbox.httpx.AsyncClient(base_url=url)
         async with Sandbox(outbox.Contact, outbox.Outbox, lifespan=api) as sandbox:
             for email in (*emails[:3], "bad", *emails[3:]):
@@ -155,7 +147,7 @@ async def test_the_outbox_delivers_each_event_once_and_in_order(monkeypatch, see
                 rejected = await sandbox.entity(outbox.Outbox, key).last_rejected()
                 assert rejected == [{"contact": key, "email": "bad"}]
     assert len(outcomes) > 4
-    assert len(blocks(RECIPES, "python")[-1].splitlines()) <= 40
+    assert len(blocks(OTHER_SYSTEMS, "python")[0].splitlines()) <= 40
 
 
 @pytest.mark.process

@@ -17,7 +17,8 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 WAIT_MS = 90_000
 ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
 AUDIENCES = ["For users", "For SDK authors", "For contributors"]
-USERS_SECTIONS = ["Start", "Build", "Run", "On call", "Reference", "Examples", "Appendix"]
+PATHS = ["Entities", "An existing server", "Plain messages"]
+USERS_SECTIONS = [*PATHS, "Start", "Build", "Run", "On call", "Reference", "Examples", "Appendix"]
 FIRST_RESULTS = {
     "backup": "backups",
     "Istio": "platforms",

@@ -1,4 +1,4 @@
-"""The guide to a web application, followed as a reader would."""
+"""The guide to live pages, followed as a reader would."""
 
 import asyncio
 import json
@@ -12,8 +12,6 @@ import pytest
 from httpx import ASGITransport, AsyncClient
 from playwright.async_api import async_playwright, expect
 
-import parti
-from parti import Reason
 from parti.entities.testing import Sandbox
 from parti_cli.dev.cluster import DevCluster
 from tests.manual.pages import DOCS, blocks
@@ -40,7 +38,7 @@ async def test_the_page_shows_bids_before_and_after_a_stop(tmp_path):
     chromium = program("chromium")
     arguments = blocks(PAGE, "sh")[0].removeprefix("parti dev run -- uvicorn ")
     with DevCluster(tmp_path / ".parti" / "dev") as cluster:
-        await asyncio.to_thread(follow, PAGE, tmp_path, without="Stopping and continuing")
+        await asyncio.to_thread(follow, PAGE, tmp_path)
         with running_uvicorn(arguments, tmp_path, cluster.addresses("m1").app) as url:
             async with async_playwright() as driver:
                 browser = await driver.chromium.launch(
@@ -57,28 +55,11 @@ async def test_the_page_shows_bids_before_and_after_a_stop(tmp_path):
                     return response.status
 
                 assert await bid("ann", 5, "true") == 200
-                for line in blocks(PAGE, "console")[-1].splitlines():
-                    await asyncio.to_thread(type_in, tmp_path, line.removeprefix("$ "))
+                for line in ("parti dev stop m1", "parti dev restart"):
+                    await asyncio.to_thread(type_in, tmp_path, line)
                 assert await bid("bob", 5, "true") == 422
                 assert await bid("bob", 6, "false") == 200
                 await browser.close()
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("error", "status"),
-    [
-        (parti.EntityError("no"), 422),
-        (parti.NotExecuted("", Reason.INVALID_ARGUMENT), 400),
-        (parti.NotExecuted("", Reason.DEADLINE_EXCEEDED), 503),
-        (parti.HandlerFailed(""), 502),
-        (parti.UnknownOutcome("", Reason.HANDLER_FAILED), 504),
-    ],
-)
-async def test_each_error_has_its_status(web, error, status):
-    web.app.state.client = Mock(entity=Mock(side_effect=error))
-    async with AsyncClient(transport=ASGITransport(web.app), base_url="http://localhost") as http:
-        assert (await http.post("/lamp/bids?user=ann&price=1")).status_code == status
 
 
 @pytest.mark.slow

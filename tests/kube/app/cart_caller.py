@@ -1,4 +1,4 @@
-"""Call the tutorial's cart through the Python SDK, and print one line for each call's outcome.
+"""Call the manual's cart through the Python SDK, and print one line for each call's outcome.
 
 `python -m tests.kube.app.cart_caller [ADDRESS]` also runs with the SDK of the last release. A call
 is "ok" only if it returns the number of calls that its cart has had.

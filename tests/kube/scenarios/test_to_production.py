@@ -1,4 +1,4 @@
-"""The pages deploy.md, production.md and backups.md, followed in the tutorial's folder.
+"""The pages deploy.md, production.md and backups.md, followed in the folder of the cart.
 
 Every file is saved and every command is run as written, with these substitutions:
 
@@ -102,12 +102,12 @@ class Reader:
 
 @pytest.fixture
 def reader(cluster, bare, tmp_path, request):  # noqa: F811
-    """A reader who has done the tutorial, installed the operator and built the image."""
+    """A reader who has saved the cart, installed the operator and built the image."""
     program("curl")
     failed = request.session.testsfailed
     found = Reader(cluster.nodes(), bare, tmp_path)
     try:
-        found.save(written(DOCS / "start/tutorial.md"))
+        found.save(written(DOCS / "build/entities/index.md"))
         found.follow(DEPLOY.partition("## Start a database")[0])
         yield found
         if request.session.testsfailed > failed:

@@ -1,4 +1,4 @@
-"""The tutorial's cart of the last release rolls to today's code under load, and no call fails.
+"""The manual's cart of the last release rolls to today's code under load, and no call fails.
 
 Its workers and one caller stay on the release's oldest Python while the sidecars are upgraded.
 """
