@@ -391,6 +391,16 @@ def test_a_worker_whose_application_has_died_is_made_to_release_everything():
     assert not is_confined(bench)
 
 
+@pytest.mark.parametrize("has_crashed", [False, True])
+def test_only_the_partitions_of_a_dead_application_do_not_wait_for_the_leaders_moves(has_crashed):
+    bench = with_old_partition()
+    if has_crashed:
+        bench.router.worker_crashed(WORKER, bench.now_ms)
+    bench.worker_sends(WorkerInput(closing=True))
+    assert [row[0] for row in bench.orders().revoke] == [0] * has_crashed
+    assert (suspects(bench), released(bench), bench.router.worker_ready) == ({}, [], False)
+
+
 @pytest.mark.parametrize(("grace_ms", "waited_ms"), [(0, 5_000), (700, 700)])
 def test_below_level_7_nothing_is_suspect_and_the_grace_stays(grace_ms, waited_ms):
     bench = with_old_partition(RouterLimits(worker_grace_ms=grace_ms))
