@@ -19,7 +19,7 @@ from parti_common.logs import event
 from parti_host import limits
 from parti_host.lines import Job, Line, Request
 from parti_host.manifest import Manifest, common_headers, fetch_manifest
-from parti_http1_client.connection import Connection
+from parti_http1_client.connection import Connection, fetch
 from parti_http1_client.dialling import NOT_LISTENING, Endpoint
 from parti_http1_client.pool import IdlePool
 
@@ -102,7 +102,7 @@ class Application:
         """
         failures, refusing_since_s, running = 0, math.inf, set[Request]()
         while not self._closed:
-            await self._until_next_probe()
+            await self._until_next_probe(may_have_ended=refusing_since_s == math.inf)
             if not failures:
                 since_s = self._loop.time()
             try:
@@ -110,8 +110,7 @@ class Application:
             except (ConnectionError, FileNotFoundError) as error:
                 self._doubt()
                 refusing_since_s = min(refusing_since_s, self._loop.time())
-                # A reset does not prove that the process has ended.
-                default_s = 0 if isinstance(error, NOT_LISTENING) else limits.RESTART_S
+                default_s = 0 if self._has_ended(error) else limits.RESTART_S
                 if self._loop.time() - refusing_since_s >= (grace_s() or default_s):
                     self._give_up(f"the application does not accept connections: {error}")
             except (OSError, ValueError) as error:
@@ -129,6 +128,14 @@ class Application:
                 failures, refusing_since_s = 0, math.inf
                 self._probed(manifest)
         return self._closed
+
+    def _has_ended(self, error: OSError) -> bool:
+        """Return whether a failed probe proves that the process has ended.
+
+        A reset does not. Neither does a refusal while jobs run, because a server that shuts down
+        closes its listener first, and then finishes its requests.
+        """
+        return isinstance(error, NOT_LISTENING) and not any(each.jobs for each in self._requests)
 
     def _give_up(self, why: str) -> None:
         self.has_died = not self._closed
@@ -315,17 +322,22 @@ class Application:
         self._in_doubt.set()
         self._pool.close_idle()
 
-    async def _until_next_probe(self) -> None:
+    async def _until_next_probe(self, *, may_have_ended: bool) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limits.PROBE_EVERY_S):
                 await self._in_doubt.wait()
-                await asyncio.sleep(limits.RETRY_S)  # an exiting process may still answer at first
+                # An exiting process may still answer at first, so only a refusal skips the pause.
+                if not (may_have_ended and await self._refuses_connections()):
+                    await asyncio.sleep(limits.RETRY_S)
         self._in_doubt.clear()
         self._pool.expire(self._now_ms())
         for request in [request for request in self._requests if not request.jobs]:
             if request.overdue:
                 self._hang_up(request)
             request.overdue = True
+
+    async def _refuses_connections(self) -> bool:
+        return isinstance((await fetch(self._endpoint, b"", limits.RETRY_S)).error, NOT_LISTENING)
 
     def _probed(self, manifest: Manifest) -> None:
         if manifest != self.manifest:

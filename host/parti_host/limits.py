@@ -34,6 +34,7 @@ PROBE_TIMEOUT_S: Final = 3.0
 PROBE_FAILURES_MAX: Final = 3
 RETRY_S: Final = 0.05  # between probes while the application is in doubt
 # Without a grace period, calls wait this long for an application that resets connections. So they
-# do for one that refuses them, if the cluster cannot confine a partition that kills it.
+# do for one that refuses them while it still runs jobs, or if the cluster cannot confine a
+# partition that kills it.
 RESTART_S: Final = 5.0
 ATTACH_PAUSE_S: Final = 0.25  # between attempts to read the first manifest
