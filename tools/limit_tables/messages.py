@@ -251,8 +251,7 @@ WORKERS = (
     ),
     row(
         "The time for a health check of an HTTP worker",
-        f"The shorter of `worker_timeout_ms` and `worker_silence_ms`, but "
-        f"{span(bridge.PROBE_MS_MIN)} to {span(bridge.PROBE_MS_MAX)}; "
+        f"`worker_timeout_ms`, but {span(bridge.PROBE_MS_MIN)} to {span(bridge.PROBE_MS_MAX)}; "
         "and at least a third of `worker_silence_ms`",
         f"The check fails. After {FAILURES_MAX} failures in a row, the worker is detached.",
         "parti_sidecar/http_worker/test_probes.py::"

@@ -3,8 +3,8 @@
 A frozen process still accepts connections, so only responses prove that it is alive, and any
 response does. With a health path, the worker is probed regularly, and also as soon as a request
 goes unanswered. Without one, it has not promised to answer a probe while it works: a server with
-one thread may block for all of `worker_timeout_ms`. So its probes begin only so early that the last
-one fails when the unanswered request times out.
+one thread may block for all of `worker_timeout_ms`. So its probes begin when a request has timed
+out, and one hanging handler does not end the other partitions' epochs.
 """
 
 import asyncio
@@ -37,15 +37,12 @@ class Bridge:
         self._sidecar = sidecar
         self._verdicts = verdicts
         self._ownership = ownership
-        shortest_ms = min(config.worker_timeout_ms, config.worker_silence_ms, PROBE_MS_MAX)
-        self._interval_ms = max(shortest_ms, PROBE_MS_MIN)
+        self._interval_ms = min(max(config.worker_timeout_ms, PROBE_MS_MIN), PROBE_MS_MAX)
         self._timeout_ms = max(self._interval_ms, config.worker_silence_ms // FAILURES_MAX)
         url, path = config.worker_url, config.worker_health_path
         self._health = HealthCheck(
             worker_endpoint(url), path, self._timeout_ms / 1000, url, config.readiness_path
         )
-        latest_ms = config.worker_timeout_ms - FAILURES_MAX * self._interval_ms
-        self._unanswered_ms = max(UNANSWERED_MS, 0 if self._health.path else latest_ms)
         self._was_unhealthy = False
 
     async def run(self) -> None:
@@ -99,5 +96,5 @@ class Bridge:
             now_ms = self._sidecar.now_ms()
             if now_ms >= due_ms and (self._health.path or pool.in_doubt):
                 return
-            if pool.has_unanswered(since_ms, now_ms - self._unanswered_ms):
+            if self._health.path and pool.has_unanswered(since_ms, now_ms - UNANSWERED_MS):
                 return

@@ -93,11 +93,17 @@ async def test_a_health_path_wins_over_the_readiness_path_and_may_not_redirect()
 @pytest.mark.parametrize(
     ("settings", "tolerated_s"),
     [
+        # The least that 0.15 tolerated: three probes, and without a path a request's timeout first.
         (HEALTH, 15),
-        ({}, 30),
-        ({"worker_timeout_ms": 40_000}, 40),
-        (HEALTH | {"worker_silence_ms": 2_000}, 6),
-        (HEALTH | {"worker_silence_ms": 18_000}, 18),
+        (HEALTH | {"worker_silence_ms": 2_000}, 15),
+        (HEALTH | {"worker_timeout_ms": 2_000}, 6),
+        (HEALTH | {"worker_timeout_ms": 40_000}, 15),
+        ({}, 45),
+        ({"worker_silence_ms": 2_000}, 45),
+        ({"worker_timeout_ms": 2_000}, 8),
+        ({"worker_timeout_ms": 10_000}, 25),
+        ({"worker_timeout_ms": 40_000}, 55),
+        (HEALTH | {"worker_silence_ms": 18_000}, 18),  # 0.15: 15
     ],
 )
 @virtual
@@ -129,7 +135,7 @@ async def test_a_server_with_one_thread_may_block_again_and_again(settings, bloc
             await asyncio.sleep(blocked_s)
             request.answer()
             assert await sent == Outcome(1, b"")
-        assert rig.app.probes
+        assert bool(rig.app.probes) == bool(settings)
         assert not rig.router.stats.workers_lost
 
 
