@@ -6,7 +6,7 @@ import parti
 
 
 def handle(message):
-    ctypes.PyDLL(None).sleep(int(message.payload))
+    ctypes.PyDLL(None).usleep(round(float(message.payload) * 1_000_000))
 
 
 if __name__ == "__main__":
