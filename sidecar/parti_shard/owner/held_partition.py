@@ -91,7 +91,7 @@ class HeldPartition:
         self.backoff_ms = 0  # the last backoff after a failed start; 0 after a successful one
         self.backoff_until_ms = 0
         self.load = 0  # The number of messages admitted since the last load report.
-        self.started_ms = 0  # when a worker last started it
+        self.started_ms = 0  # since when its latest worker has served it
         self.succeeded_ms = 0  # when the worker last answered a call of this epoch without an error
 
     def begin(self, epoch: Epoch) -> None:

@@ -177,6 +177,20 @@ def test_messages_at_a_frozen_worker_count_only_for_partitions_from_another_deat
     assert suspects(bench) == {1: "ANSWERING"}
 
 
+@pytest.mark.parametrize("was_away", [False, True])
+def test_a_partition_that_its_worker_gives_back_and_resumes_keeps_its_age(was_away):
+    bench = with_old_partition()
+    bench.worker_sends(WorkerInput(released=[(0, 1)]))
+    bench.tick(LIMITS.backoff_ms_first)
+    if was_away:
+        bench.grant(0, OTHER)
+    bench.table.causes[0] = Cause.WORKER_REPLACED
+    bench.serve(0)
+    answering(bench, 0)
+    dies(bench, liveness=Liveness.UNKNOWN)
+    assert list(suspects(bench)) == [0] * was_away
+
+
 def closes(bench: Bench) -> None:
     bench.worker_sends(WorkerInput(closing=True))
 

@@ -16,6 +16,7 @@ from parti_cli.dev.cluster import Part
 from parti_cli.dev.processes import send_signal
 from parti_common.net.addresses import split_address
 from parti_proto import admin_pb2
+from parti_shard.limits import RouterLimits
 from tests.process.harness import Harness
 from tests.process.http_workers.servers import PARTITIONS, PATIENT, ask, send, serving
 from tests.programs import program
@@ -141,6 +142,7 @@ async def test_the_partitions_of_a_frozen_server_move(tmp_path: Path) -> None:
     quick = ("--worker-timeout-ms", "1s", "--worker-grace-ms", "200")
     async with serving(tmp_path, 2, server, *quick, lease_ms=6_000) as harness:
         partition = (await harness.owned("m2", "m1"))[0]
+        await asyncio.sleep(RouterLimits().suspect_ms / 1000)  # so that it is not suspected
         harness.pause("m2", Part.WORKER)
         assert (await send(harness, "m1", f"partition={partition}&idempotent")).text == "m1"
         await harness.wait_spread(1, PARTITIONS)
