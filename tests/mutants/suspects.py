@@ -5,6 +5,7 @@ from typing import Final
 from tests.mutants.mutant import Mutant
 
 _OWNER: Final = "parti_shard/owner/owner.py"
+_SUSPECTS: Final = "parti_shard/owner/suspects.py"
 _WORKER: Final = "parti_shard/owner/attached_worker.py"
 _SIMULATED: Final = "tests/sim/test_fatal_partitions.py::test_"
 _CONFINED: Final = _SIMULATED + "a_fatal_partition_is_confined_and_the_others_are_served"
@@ -46,6 +47,33 @@ SUSPECTS: Final = (
         "if not self.suspects.take_turn(holding, now_ms):",
         "if False:",
         (_TEST + "suspects_start_one_at_a_time_and_a_second_death_clears_the_others",),
+    ),
+    Mutant(
+        "retry-is-no-evidence",
+        "a postponed reminder or record kills the workers of all members",
+        "parti_shard/owner/evidence.py",
+        "Evidence._at_work",
+        "elif partition in retrying:",
+        "elif False:",
+        (_TEST + "a_postponed_retry_confines_its_partition_at_each_death",),
+    ),
+    Mutant(
+        "retry-is-a-first-death",
+        "a fatal reminder or record moves on if its worker restarts late",
+        _SUSPECTS,
+        "Suspects._blame",
+        "if len(blamed) == 1 and records[blamed[0]].is_repeated:",
+        "if len(blamed) == 1 and records[blamed[0]].deaths > 1:",
+        (_TEST + "a_postponed_retry_confines_its_partition_at_each_death",),
+    ),
+    Mutant(
+        "retry-clears-no-other-suspect",
+        "innocent partitions stay with a fatal record, so that none is confined",
+        _SUSPECTS,
+        "Suspects._blame",
+        "if (has_hidden_work and not retrying) or not found:",
+        "if has_hidden_work or not found:",
+        (_TEST + "a_retry_clears_the_suspects_that_were_only_started",),
     ),
     Mutant(
         "silent-worker-gets-whole-leases",

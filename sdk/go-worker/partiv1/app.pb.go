@@ -1632,8 +1632,9 @@ type WorkerFrame struct {
 	// From workers with `shared_methods`, repeated while it holds: the keys whose messages have long waited
 	// behind handlers that await. Shared calls that wait behind messages of these keys then pass.
 	AwaitingKeys  [][]byte      `protobuf:"bytes,31,rep,name=awaiting_keys,json=awaitingKeys,proto3" json:"awaiting_keys,omitempty"`
-	Health        *HealthReport `protobuf:"bytes,50,opt,name=health,proto3" json:"health,omitempty"` // from workers with `checks_health`, every `health_every_ms`
-	Crash         *Crash        `protobuf:"bytes,60,opt,name=crash,proto3" json:"crash,omitempty"`   // processed first; `closing` must follow, or be in the same frame
+	Health        *HealthReport `protobuf:"bytes,50,opt,name=health,proto3" json:"health,omitempty"`     // from workers with `checks_health`, every `health_every_ms`
+	Crash         *Crash        `protobuf:"bytes,60,opt,name=crash,proto3" json:"crash,omitempty"`       // processed first; `closing` must follow, or be in the same frame
+	Retrying      *Retrying     `protobuf:"bytes,61,opt,name=retrying,proto3" json:"retrying,omitempty"` // absent: unchanged
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1773,6 +1774,13 @@ func (x *WorkerFrame) GetCrash() *Crash {
 	return nil
 }
 
+func (x *WorkerFrame) GetRetrying() *Retrying {
+	if x != nil {
+		return x.Retrying
+	}
+	return nil
+}
+
 // From a worker that passes its work to an application in another process: that process has died.
 type Crash struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1818,6 +1826,52 @@ func (x *Crash) GetPartitions() []uint32 {
 	return nil
 }
 
+// The partitions that are retrying work during which an earlier worker died, such as a feed's record.
+// Send it before that work begins, and again when it has ended. Replaces the previous list.
+type Retrying struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partitions    []uint32               `protobuf:"varint,1,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retrying) Reset() {
+	*x = Retrying{}
+	mi := &file_parti_v1_app_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retrying) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retrying) ProtoMessage() {}
+
+func (x *Retrying) ProtoReflect() protoreflect.Message {
+	mi := &file_parti_v1_app_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retrying.ProtoReflect.Descriptor instead.
+func (*Retrying) Descriptor() ([]byte, []int) {
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Retrying) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
 // The result of the worker's checks of what it depends on. A check that is still running when the next
 // one is due has failed: report that at every interval until it ends.
 type HealthReport struct {
@@ -1831,7 +1885,7 @@ type HealthReport struct {
 
 func (x *HealthReport) Reset() {
 	*x = HealthReport{}
-	mi := &file_parti_v1_app_proto_msgTypes[27]
+	mi := &file_parti_v1_app_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1897,7 @@ func (x *HealthReport) String() string {
 func (*HealthReport) ProtoMessage() {}
 
 func (x *HealthReport) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[27]
+	mi := &file_parti_v1_app_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1910,7 @@ func (x *HealthReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReport.ProtoReflect.Descriptor instead.
 func (*HealthReport) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{27}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HealthReport) GetProblem() string {
@@ -1894,7 +1948,7 @@ type FeedCounts struct {
 
 func (x *FeedCounts) Reset() {
 	*x = FeedCounts{}
-	mi := &file_parti_v1_app_proto_msgTypes[28]
+	mi := &file_parti_v1_app_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1906,7 +1960,7 @@ func (x *FeedCounts) String() string {
 func (*FeedCounts) ProtoMessage() {}
 
 func (x *FeedCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[28]
+	mi := &file_parti_v1_app_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1919,7 +1973,7 @@ func (x *FeedCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedCounts.ProtoReflect.Descriptor instead.
 func (*FeedCounts) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{28}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FeedCounts) GetCalls() uint32 {
@@ -1980,7 +2034,7 @@ type EntityCounts struct {
 
 func (x *EntityCounts) Reset() {
 	*x = EntityCounts{}
-	mi := &file_parti_v1_app_proto_msgTypes[29]
+	mi := &file_parti_v1_app_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +2046,7 @@ func (x *EntityCounts) String() string {
 func (*EntityCounts) ProtoMessage() {}
 
 func (x *EntityCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[29]
+	mi := &file_parti_v1_app_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +2059,7 @@ func (x *EntityCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntityCounts.ProtoReflect.Descriptor instead.
 func (*EntityCounts) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{29}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EntityCounts) GetTurns() uint64 {
@@ -2149,7 +2203,7 @@ type MemoryPiece struct {
 
 func (x *MemoryPiece) Reset() {
 	*x = MemoryPiece{}
-	mi := &file_parti_v1_app_proto_msgTypes[30]
+	mi := &file_parti_v1_app_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2161,7 +2215,7 @@ func (x *MemoryPiece) String() string {
 func (*MemoryPiece) ProtoMessage() {}
 
 func (x *MemoryPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[30]
+	mi := &file_parti_v1_app_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2174,7 +2228,7 @@ func (x *MemoryPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryPiece.ProtoReflect.Descriptor instead.
 func (*MemoryPiece) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{30}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *MemoryPiece) GetPartition() uint32 {
@@ -2223,7 +2277,7 @@ type Prepare struct {
 
 func (x *Prepare) Reset() {
 	*x = Prepare{}
-	mi := &file_parti_v1_app_proto_msgTypes[31]
+	mi := &file_parti_v1_app_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2235,7 +2289,7 @@ func (x *Prepare) String() string {
 func (*Prepare) ProtoMessage() {}
 
 func (x *Prepare) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[31]
+	mi := &file_parti_v1_app_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2248,7 +2302,7 @@ func (x *Prepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prepare.ProtoReflect.Descriptor instead.
 func (*Prepare) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{31}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Prepare) GetPartition() uint32 {
@@ -2276,7 +2330,7 @@ type Busy struct {
 
 func (x *Busy) Reset() {
 	*x = Busy{}
-	mi := &file_parti_v1_app_proto_msgTypes[32]
+	mi := &file_parti_v1_app_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2288,7 +2342,7 @@ func (x *Busy) String() string {
 func (*Busy) ProtoMessage() {}
 
 func (x *Busy) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[32]
+	mi := &file_parti_v1_app_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2301,7 +2355,7 @@ func (x *Busy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Busy.ProtoReflect.Descriptor instead.
 func (*Busy) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{32}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Busy) GetPartition() []uint32 {
@@ -2324,7 +2378,7 @@ type Load struct {
 
 func (x *Load) Reset() {
 	*x = Load{}
-	mi := &file_parti_v1_app_proto_msgTypes[33]
+	mi := &file_parti_v1_app_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2336,7 +2390,7 @@ func (x *Load) String() string {
 func (*Load) ProtoMessage() {}
 
 func (x *Load) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[33]
+	mi := &file_parti_v1_app_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2349,7 +2403,7 @@ func (x *Load) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Load.ProtoReflect.Descriptor instead.
 func (*Load) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{33}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Load) GetPartition() []uint32 {
@@ -2409,7 +2463,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_parti_v1_app_proto_msgTypes[34]
+	mi := &file_parti_v1_app_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2475,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[34]
+	mi := &file_parti_v1_app_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2488,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{34}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Hello) GetProtocolVersion() uint32 {
@@ -2545,7 +2599,7 @@ type Started struct {
 
 func (x *Started) Reset() {
 	*x = Started{}
-	mi := &file_parti_v1_app_proto_msgTypes[35]
+	mi := &file_parti_v1_app_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2611,7 @@ func (x *Started) String() string {
 func (*Started) ProtoMessage() {}
 
 func (x *Started) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[35]
+	mi := &file_parti_v1_app_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2624,7 @@ func (x *Started) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Started.ProtoReflect.Descriptor instead.
 func (*Started) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{35}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Started) GetPartition() uint32 {
@@ -2598,7 +2652,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_parti_v1_app_proto_msgTypes[36]
+	mi := &file_parti_v1_app_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2610,7 +2664,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[36]
+	mi := &file_parti_v1_app_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2623,7 +2677,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{36}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Released) GetPartition() uint32 {
@@ -2659,7 +2713,7 @@ type Results struct {
 
 func (x *Results) Reset() {
 	*x = Results{}
-	mi := &file_parti_v1_app_proto_msgTypes[37]
+	mi := &file_parti_v1_app_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2671,7 +2725,7 @@ func (x *Results) String() string {
 func (*Results) ProtoMessage() {}
 
 func (x *Results) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[37]
+	mi := &file_parti_v1_app_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2684,7 +2738,7 @@ func (x *Results) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Results.ProtoReflect.Descriptor instead.
 func (*Results) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{37}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Results) GetId() []uint64 {
@@ -2735,7 +2789,7 @@ type SidecarFrame struct {
 
 func (x *SidecarFrame) Reset() {
 	*x = SidecarFrame{}
-	mi := &file_parti_v1_app_proto_msgTypes[38]
+	mi := &file_parti_v1_app_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2801,7 @@ func (x *SidecarFrame) String() string {
 func (*SidecarFrame) ProtoMessage() {}
 
 func (x *SidecarFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[38]
+	mi := &file_parti_v1_app_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +2814,7 @@ func (x *SidecarFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SidecarFrame.ProtoReflect.Descriptor instead.
 func (*SidecarFrame) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{38}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SidecarFrame) GetWelcome() *Welcome {
@@ -2849,7 +2903,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_parti_v1_app_proto_msgTypes[39]
+	mi := &file_parti_v1_app_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2861,7 +2915,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[39]
+	mi := &file_parti_v1_app_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2874,7 +2928,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{39}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Lease) GetUntilBoottimeMs() uint64 {
@@ -2921,7 +2975,7 @@ type Assign struct {
 
 func (x *Assign) Reset() {
 	*x = Assign{}
-	mi := &file_parti_v1_app_proto_msgTypes[40]
+	mi := &file_parti_v1_app_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2933,7 +2987,7 @@ func (x *Assign) String() string {
 func (*Assign) ProtoMessage() {}
 
 func (x *Assign) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[40]
+	mi := &file_parti_v1_app_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2946,7 +3000,7 @@ func (x *Assign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assign.ProtoReflect.Descriptor instead.
 func (*Assign) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{40}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Assign) GetPartition() uint32 {
@@ -3005,7 +3059,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_parti_v1_app_proto_msgTypes[41]
+	mi := &file_parti_v1_app_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3017,7 +3071,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[41]
+	mi := &file_parti_v1_app_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3030,7 +3084,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{41}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Ancestor) GetPartition() uint32 {
@@ -3065,7 +3119,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_parti_v1_app_proto_msgTypes[42]
+	mi := &file_parti_v1_app_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3077,7 +3131,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[42]
+	mi := &file_parti_v1_app_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3090,7 +3144,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{42}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Revoke) GetPartition() uint32 {
@@ -3124,7 +3178,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_parti_v1_app_proto_msgTypes[43]
+	mi := &file_parti_v1_app_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3136,7 +3190,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[43]
+	mi := &file_parti_v1_app_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3149,7 +3203,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{43}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Cancel) GetPartition() uint32 {
@@ -3183,7 +3237,7 @@ type Deliver struct {
 
 func (x *Deliver) Reset() {
 	*x = Deliver{}
-	mi := &file_parti_v1_app_proto_msgTypes[44]
+	mi := &file_parti_v1_app_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3195,7 +3249,7 @@ func (x *Deliver) String() string {
 func (*Deliver) ProtoMessage() {}
 
 func (x *Deliver) ProtoReflect() protoreflect.Message {
-	mi := &file_parti_v1_app_proto_msgTypes[44]
+	mi := &file_parti_v1_app_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3208,7 +3262,7 @@ func (x *Deliver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deliver.ProtoReflect.Descriptor instead.
 func (*Deliver) Descriptor() ([]byte, []int) {
-	return file_parti_v1_app_proto_rawDescGZIP(), []int{44}
+	return file_parti_v1_app_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Deliver) GetId() []uint64 {
@@ -3419,7 +3473,7 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"\x10memory_bytes_max\x18\x15 \x01(\x04R\x0ememoryBytesMax\x12\x16\n" +
 	"\x06packed\x18\x16 \x01(\bR\x06packed\x12*\n" +
 	"\x11worker_silence_ms\x18\x1e \x01(\rR\x0fworkerSilenceMs\x12&\n" +
-	"\x0fhealth_every_ms\x18\x1f \x01(\rR\rhealthEveryMs\"\x87\x05\n" +
+	"\x0fhealth_every_ms\x18\x1f \x01(\rR\rhealthEveryMs\"\xb7\x05\n" +
 	"\vWorkerFrame\x12%\n" +
 	"\x05hello\x18\x01 \x01(\v2\x0f.parti.v1.HelloR\x05hello\x12+\n" +
 	"\astarted\x18\x02 \x03(\v2\x11.parti.v1.StartedR\astarted\x12+\n" +
@@ -3436,8 +3490,13 @@ const file_parti_v1_app_proto_rawDesc = "" +
 	"feedCounts\x12#\n" +
 	"\rawaiting_keys\x18\x1f \x03(\fR\fawaitingKeys\x12.\n" +
 	"\x06health\x182 \x01(\v2\x16.parti.v1.HealthReportR\x06health\x12%\n" +
-	"\x05crash\x18< \x01(\v2\x0f.parti.v1.CrashR\x05crash\"'\n" +
+	"\x05crash\x18< \x01(\v2\x0f.parti.v1.CrashR\x05crash\x12.\n" +
+	"\bretrying\x18= \x01(\v2\x12.parti.v1.RetryingR\bretrying\"'\n" +
 	"\x05Crash\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\rR\n" +
+	"partitions\"*\n" +
+	"\bRetrying\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\rR\n" +
 	"partitions\"W\n" +
@@ -3612,7 +3671,7 @@ func file_parti_v1_app_proto_rawDescGZIP() []byte {
 }
 
 var file_parti_v1_app_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_parti_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_parti_v1_app_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_parti_v1_app_proto_goTypes = []any{
 	(Phase)(0),                    // 0: parti.v1.Phase
 	(*ReportDatabaseRequest)(nil), // 1: parti.v1.ReportDatabaseRequest
@@ -3642,106 +3701,108 @@ var file_parti_v1_app_proto_goTypes = []any{
 	(*Welcome)(nil),               // 25: parti.v1.Welcome
 	(*WorkerFrame)(nil),           // 26: parti.v1.WorkerFrame
 	(*Crash)(nil),                 // 27: parti.v1.Crash
-	(*HealthReport)(nil),          // 28: parti.v1.HealthReport
-	(*FeedCounts)(nil),            // 29: parti.v1.FeedCounts
-	(*EntityCounts)(nil),          // 30: parti.v1.EntityCounts
-	(*MemoryPiece)(nil),           // 31: parti.v1.MemoryPiece
-	(*Prepare)(nil),               // 32: parti.v1.Prepare
-	(*Busy)(nil),                  // 33: parti.v1.Busy
-	(*Load)(nil),                  // 34: parti.v1.Load
-	(*Hello)(nil),                 // 35: parti.v1.Hello
-	(*Started)(nil),               // 36: parti.v1.Started
-	(*Released)(nil),              // 37: parti.v1.Released
-	(*Results)(nil),               // 38: parti.v1.Results
-	(*SidecarFrame)(nil),          // 39: parti.v1.SidecarFrame
-	(*Lease)(nil),                 // 40: parti.v1.Lease
-	(*Assign)(nil),                // 41: parti.v1.Assign
-	(*Ancestor)(nil),              // 42: parti.v1.Ancestor
-	(*Revoke)(nil),                // 43: parti.v1.Revoke
-	(*Cancel)(nil),                // 44: parti.v1.Cancel
-	(*Deliver)(nil),               // 45: parti.v1.Deliver
-	nil,                           // 46: parti.v1.Headers.ValuesEntry
-	nil,                           // 47: parti.v1.TableEvent.MemberNamesEntry
-	nil,                           // 48: parti.v1.ListWorkersReply.WorkersEntry
-	nil,                           // 49: parti.v1.WorkerInfo.FailingItemsEntry
-	nil,                           // 50: parti.v1.FeedCounts.ConnectedEntry
-	nil,                           // 51: parti.v1.EntityCounts.DueFailingEntry
-	nil,                           // 52: parti.v1.EntityCounts.BlockedSendersEntry
-	nil,                           // 53: parti.v1.Hello.EntityVersionsEntry
-	(*ItemError)(nil),             // 54: parti.v1.ItemError
-	(Reason)(0),                   // 55: parti.v1.Reason
+	(*Retrying)(nil),              // 28: parti.v1.Retrying
+	(*HealthReport)(nil),          // 29: parti.v1.HealthReport
+	(*FeedCounts)(nil),            // 30: parti.v1.FeedCounts
+	(*EntityCounts)(nil),          // 31: parti.v1.EntityCounts
+	(*MemoryPiece)(nil),           // 32: parti.v1.MemoryPiece
+	(*Prepare)(nil),               // 33: parti.v1.Prepare
+	(*Busy)(nil),                  // 34: parti.v1.Busy
+	(*Load)(nil),                  // 35: parti.v1.Load
+	(*Hello)(nil),                 // 36: parti.v1.Hello
+	(*Started)(nil),               // 37: parti.v1.Started
+	(*Released)(nil),              // 38: parti.v1.Released
+	(*Results)(nil),               // 39: parti.v1.Results
+	(*SidecarFrame)(nil),          // 40: parti.v1.SidecarFrame
+	(*Lease)(nil),                 // 41: parti.v1.Lease
+	(*Assign)(nil),                // 42: parti.v1.Assign
+	(*Ancestor)(nil),              // 43: parti.v1.Ancestor
+	(*Revoke)(nil),                // 44: parti.v1.Revoke
+	(*Cancel)(nil),                // 45: parti.v1.Cancel
+	(*Deliver)(nil),               // 46: parti.v1.Deliver
+	nil,                           // 47: parti.v1.Headers.ValuesEntry
+	nil,                           // 48: parti.v1.TableEvent.MemberNamesEntry
+	nil,                           // 49: parti.v1.ListWorkersReply.WorkersEntry
+	nil,                           // 50: parti.v1.WorkerInfo.FailingItemsEntry
+	nil,                           // 51: parti.v1.FeedCounts.ConnectedEntry
+	nil,                           // 52: parti.v1.EntityCounts.DueFailingEntry
+	nil,                           // 53: parti.v1.EntityCounts.BlockedSendersEntry
+	nil,                           // 54: parti.v1.Hello.EntityVersionsEntry
+	(*ItemError)(nil),             // 55: parti.v1.ItemError
+	(Reason)(0),                   // 56: parti.v1.Reason
 }
 var file_parti_v1_app_proto_depIdxs = []int32{
 	5,  // 0: parti.v1.ReportItemsRequest.failing:type_name -> parti.v1.FailingItems
-	46, // 1: parti.v1.Headers.values:type_name -> parti.v1.Headers.ValuesEntry
+	47, // 1: parti.v1.Headers.values:type_name -> parti.v1.Headers.ValuesEntry
 	6,  // 2: parti.v1.SendRequest.headers:type_name -> parti.v1.Headers
 	10, // 3: parti.v1.SendFrame.streams:type_name -> parti.v1.Streams
-	54, // 4: parti.v1.ResultFrame.errors:type_name -> parti.v1.ItemError
+	55, // 4: parti.v1.ResultFrame.errors:type_name -> parti.v1.ItemError
 	25, // 5: parti.v1.ResultFrame.welcome:type_name -> parti.v1.Welcome
 	11, // 6: parti.v1.ResultFrame.chunks:type_name -> parti.v1.Chunks
 	16, // 7: parti.v1.LocateReply.partition:type_name -> parti.v1.PartitionState
 	0,  // 8: parti.v1.PartitionState.phase:type_name -> parti.v1.Phase
 	16, // 9: parti.v1.TableEvent.changed:type_name -> parti.v1.PartitionState
-	47, // 10: parti.v1.TableEvent.member_names:type_name -> parti.v1.TableEvent.MemberNamesEntry
-	48, // 11: parti.v1.ListWorkersReply.workers:type_name -> parti.v1.ListWorkersReply.WorkersEntry
+	48, // 10: parti.v1.TableEvent.member_names:type_name -> parti.v1.TableEvent.MemberNamesEntry
+	49, // 11: parti.v1.ListWorkersReply.workers:type_name -> parti.v1.ListWorkersReply.WorkersEntry
 	22, // 12: parti.v1.WorkerInfo.item_sets:type_name -> parti.v1.ItemSets
-	49, // 13: parti.v1.WorkerInfo.failing_items:type_name -> parti.v1.WorkerInfo.FailingItemsEntry
-	35, // 14: parti.v1.WorkerFrame.hello:type_name -> parti.v1.Hello
-	36, // 15: parti.v1.WorkerFrame.started:type_name -> parti.v1.Started
-	38, // 16: parti.v1.WorkerFrame.results:type_name -> parti.v1.Results
-	37, // 17: parti.v1.WorkerFrame.released:type_name -> parti.v1.Released
-	33, // 18: parti.v1.WorkerFrame.busy:type_name -> parti.v1.Busy
-	34, // 19: parti.v1.WorkerFrame.load:type_name -> parti.v1.Load
-	31, // 20: parti.v1.WorkerFrame.memory:type_name -> parti.v1.MemoryPiece
-	30, // 21: parti.v1.WorkerFrame.entity_counts:type_name -> parti.v1.EntityCounts
-	29, // 22: parti.v1.WorkerFrame.feed_counts:type_name -> parti.v1.FeedCounts
-	28, // 23: parti.v1.WorkerFrame.health:type_name -> parti.v1.HealthReport
+	50, // 13: parti.v1.WorkerInfo.failing_items:type_name -> parti.v1.WorkerInfo.FailingItemsEntry
+	36, // 14: parti.v1.WorkerFrame.hello:type_name -> parti.v1.Hello
+	37, // 15: parti.v1.WorkerFrame.started:type_name -> parti.v1.Started
+	39, // 16: parti.v1.WorkerFrame.results:type_name -> parti.v1.Results
+	38, // 17: parti.v1.WorkerFrame.released:type_name -> parti.v1.Released
+	34, // 18: parti.v1.WorkerFrame.busy:type_name -> parti.v1.Busy
+	35, // 19: parti.v1.WorkerFrame.load:type_name -> parti.v1.Load
+	32, // 20: parti.v1.WorkerFrame.memory:type_name -> parti.v1.MemoryPiece
+	31, // 21: parti.v1.WorkerFrame.entity_counts:type_name -> parti.v1.EntityCounts
+	30, // 22: parti.v1.WorkerFrame.feed_counts:type_name -> parti.v1.FeedCounts
+	29, // 23: parti.v1.WorkerFrame.health:type_name -> parti.v1.HealthReport
 	27, // 24: parti.v1.WorkerFrame.crash:type_name -> parti.v1.Crash
-	50, // 25: parti.v1.FeedCounts.connected:type_name -> parti.v1.FeedCounts.ConnectedEntry
-	51, // 26: parti.v1.EntityCounts.due_failing:type_name -> parti.v1.EntityCounts.DueFailingEntry
-	52, // 27: parti.v1.EntityCounts.blocked_senders:type_name -> parti.v1.EntityCounts.BlockedSendersEntry
-	22, // 28: parti.v1.Hello.item_sets:type_name -> parti.v1.ItemSets
-	53, // 29: parti.v1.Hello.entity_versions:type_name -> parti.v1.Hello.EntityVersionsEntry
-	54, // 30: parti.v1.Results.errors:type_name -> parti.v1.ItemError
-	11, // 31: parti.v1.Results.chunks:type_name -> parti.v1.Chunks
-	25, // 32: parti.v1.SidecarFrame.welcome:type_name -> parti.v1.Welcome
-	40, // 33: parti.v1.SidecarFrame.lease:type_name -> parti.v1.Lease
-	41, // 34: parti.v1.SidecarFrame.assign:type_name -> parti.v1.Assign
-	45, // 35: parti.v1.SidecarFrame.deliver:type_name -> parti.v1.Deliver
-	44, // 36: parti.v1.SidecarFrame.cancel:type_name -> parti.v1.Cancel
-	43, // 37: parti.v1.SidecarFrame.revoke:type_name -> parti.v1.Revoke
-	55, // 38: parti.v1.SidecarFrame.closed_reason:type_name -> parti.v1.Reason
-	31, // 39: parti.v1.SidecarFrame.memory:type_name -> parti.v1.MemoryPiece
-	32, // 40: parti.v1.SidecarFrame.prepare:type_name -> parti.v1.Prepare
-	42, // 41: parti.v1.Assign.ancestors:type_name -> parti.v1.Ancestor
-	10, // 42: parti.v1.Deliver.streams:type_name -> parti.v1.Streams
-	21, // 43: parti.v1.ListWorkersReply.WorkersEntry.value:type_name -> parti.v1.WorkerInfo
-	5,  // 44: parti.v1.WorkerInfo.FailingItemsEntry.value:type_name -> parti.v1.FailingItems
-	7,  // 45: parti.v1.Router.Send:input_type -> parti.v1.SendRequest
-	7,  // 46: parti.v1.Router.Stream:input_type -> parti.v1.SendRequest
-	12, // 47: parti.v1.Router.SendStream:input_type -> parti.v1.SendFrame
-	14, // 48: parti.v1.Router.Locate:input_type -> parti.v1.LocateRequest
-	17, // 49: parti.v1.Router.WatchTable:input_type -> parti.v1.WatchTableRequest
-	23, // 50: parti.v1.Router.StreamAddress:input_type -> parti.v1.StreamAddressRequest
-	19, // 51: parti.v1.Router.ListWorkers:input_type -> parti.v1.ListWorkersRequest
-	26, // 52: parti.v1.Worker.Attach:input_type -> parti.v1.WorkerFrame
-	1,  // 53: parti.v1.Worker.ReportDatabase:input_type -> parti.v1.ReportDatabaseRequest
-	3,  // 54: parti.v1.Worker.ReportItems:input_type -> parti.v1.ReportItemsRequest
-	8,  // 55: parti.v1.Router.Send:output_type -> parti.v1.SendReply
-	9,  // 56: parti.v1.Router.Stream:output_type -> parti.v1.Chunk
-	13, // 57: parti.v1.Router.SendStream:output_type -> parti.v1.ResultFrame
-	15, // 58: parti.v1.Router.Locate:output_type -> parti.v1.LocateReply
-	18, // 59: parti.v1.Router.WatchTable:output_type -> parti.v1.TableEvent
-	24, // 60: parti.v1.Router.StreamAddress:output_type -> parti.v1.StreamAddressReply
-	20, // 61: parti.v1.Router.ListWorkers:output_type -> parti.v1.ListWorkersReply
-	39, // 62: parti.v1.Worker.Attach:output_type -> parti.v1.SidecarFrame
-	2,  // 63: parti.v1.Worker.ReportDatabase:output_type -> parti.v1.ReportDatabaseReply
-	4,  // 64: parti.v1.Worker.ReportItems:output_type -> parti.v1.ReportItemsReply
-	55, // [55:65] is the sub-list for method output_type
-	45, // [45:55] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	28, // 25: parti.v1.WorkerFrame.retrying:type_name -> parti.v1.Retrying
+	51, // 26: parti.v1.FeedCounts.connected:type_name -> parti.v1.FeedCounts.ConnectedEntry
+	52, // 27: parti.v1.EntityCounts.due_failing:type_name -> parti.v1.EntityCounts.DueFailingEntry
+	53, // 28: parti.v1.EntityCounts.blocked_senders:type_name -> parti.v1.EntityCounts.BlockedSendersEntry
+	22, // 29: parti.v1.Hello.item_sets:type_name -> parti.v1.ItemSets
+	54, // 30: parti.v1.Hello.entity_versions:type_name -> parti.v1.Hello.EntityVersionsEntry
+	55, // 31: parti.v1.Results.errors:type_name -> parti.v1.ItemError
+	11, // 32: parti.v1.Results.chunks:type_name -> parti.v1.Chunks
+	25, // 33: parti.v1.SidecarFrame.welcome:type_name -> parti.v1.Welcome
+	41, // 34: parti.v1.SidecarFrame.lease:type_name -> parti.v1.Lease
+	42, // 35: parti.v1.SidecarFrame.assign:type_name -> parti.v1.Assign
+	46, // 36: parti.v1.SidecarFrame.deliver:type_name -> parti.v1.Deliver
+	45, // 37: parti.v1.SidecarFrame.cancel:type_name -> parti.v1.Cancel
+	44, // 38: parti.v1.SidecarFrame.revoke:type_name -> parti.v1.Revoke
+	56, // 39: parti.v1.SidecarFrame.closed_reason:type_name -> parti.v1.Reason
+	32, // 40: parti.v1.SidecarFrame.memory:type_name -> parti.v1.MemoryPiece
+	33, // 41: parti.v1.SidecarFrame.prepare:type_name -> parti.v1.Prepare
+	43, // 42: parti.v1.Assign.ancestors:type_name -> parti.v1.Ancestor
+	10, // 43: parti.v1.Deliver.streams:type_name -> parti.v1.Streams
+	21, // 44: parti.v1.ListWorkersReply.WorkersEntry.value:type_name -> parti.v1.WorkerInfo
+	5,  // 45: parti.v1.WorkerInfo.FailingItemsEntry.value:type_name -> parti.v1.FailingItems
+	7,  // 46: parti.v1.Router.Send:input_type -> parti.v1.SendRequest
+	7,  // 47: parti.v1.Router.Stream:input_type -> parti.v1.SendRequest
+	12, // 48: parti.v1.Router.SendStream:input_type -> parti.v1.SendFrame
+	14, // 49: parti.v1.Router.Locate:input_type -> parti.v1.LocateRequest
+	17, // 50: parti.v1.Router.WatchTable:input_type -> parti.v1.WatchTableRequest
+	23, // 51: parti.v1.Router.StreamAddress:input_type -> parti.v1.StreamAddressRequest
+	19, // 52: parti.v1.Router.ListWorkers:input_type -> parti.v1.ListWorkersRequest
+	26, // 53: parti.v1.Worker.Attach:input_type -> parti.v1.WorkerFrame
+	1,  // 54: parti.v1.Worker.ReportDatabase:input_type -> parti.v1.ReportDatabaseRequest
+	3,  // 55: parti.v1.Worker.ReportItems:input_type -> parti.v1.ReportItemsRequest
+	8,  // 56: parti.v1.Router.Send:output_type -> parti.v1.SendReply
+	9,  // 57: parti.v1.Router.Stream:output_type -> parti.v1.Chunk
+	13, // 58: parti.v1.Router.SendStream:output_type -> parti.v1.ResultFrame
+	15, // 59: parti.v1.Router.Locate:output_type -> parti.v1.LocateReply
+	18, // 60: parti.v1.Router.WatchTable:output_type -> parti.v1.TableEvent
+	24, // 61: parti.v1.Router.StreamAddress:output_type -> parti.v1.StreamAddressReply
+	20, // 62: parti.v1.Router.ListWorkers:output_type -> parti.v1.ListWorkersReply
+	40, // 63: parti.v1.Worker.Attach:output_type -> parti.v1.SidecarFrame
+	2,  // 64: parti.v1.Worker.ReportDatabase:output_type -> parti.v1.ReportDatabaseReply
+	4,  // 65: parti.v1.Worker.ReportItems:output_type -> parti.v1.ReportItemsReply
+	56, // [56:66] is the sub-list for method output_type
+	46, // [46:56] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_parti_v1_app_proto_init() }
@@ -3758,7 +3819,7 @@ func file_parti_v1_app_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_parti_v1_app_proto_rawDesc), len(file_parti_v1_app_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   53,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -186,6 +186,7 @@ class WorkerInput(Batch):
         busy: frozenset[int] | None = None,
         load: WorkerLoad | None = None,
         awaiting_keys: frozenset[bytes] | None = None,
+        retrying: frozenset[int] | None = None,
     ) -> None:
         self.started = [] if started is None else started  # (partition, epoch)
         self.results = results
@@ -200,6 +201,7 @@ class WorkerInput(Batch):
         self.busy = busy  # replaces the set of busy partitions; None: unchanged
         self.load = load
         self.awaiting_keys = awaiting_keys  # see `ordered_reads.py`
+        self.retrying = retrying  # replaces the previous set; None: unchanged
 
 
 class WorkerOutput(Batch):

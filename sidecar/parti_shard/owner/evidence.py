@@ -2,6 +2,9 @@
 
 Only loads and young partitions count, because a partition that has been served for a while is
 rarely the cause. If it is, it kills its next worker while it is young.
+
+The exception is work that is postponed after a death, and so runs when its partition is no longer
+young. The worker reports each retry of such work, which counts at any age.
 """
 
 from collections.abc import Container, Iterable
@@ -19,6 +22,14 @@ class Evidence:
         self._young_ms = young_ms
         # Work that failed, and when. A server's requests fail before it is known to have died.
         self._broken: dict[PartitionId, tuple[Activity, int]] = {}
+        self._retrying: set[PartitionId] = set()
+        # When retries were last known to run. One that broke off ends before that is reported.
+        self._retried_ms: dict[PartitionId, int] = {}
+
+    def retries_changed(self, worker: Worker, partitions: Container[int], now_ms: int) -> None:
+        """Record the partitions that now retry work during which an earlier worker died."""
+        self._retried_ms.update(dict.fromkeys(self._retrying, now_ms))
+        self._retrying = {each for each in worker.held if each in partitions}
 
     def broke_off(
         self,
@@ -28,7 +39,9 @@ class Evidence:
         now_ms: int,
     ) -> None:
         """Remember that the worker's current work on these partitions has failed."""
-        for partition, activity in self._at_work(worker, partitions, preparing, now_ms).items():
+        recent = {p for p, ms in self._retried_ms.items() if now_ms - ms < self._young_ms}
+        found = self._at_work(worker, partitions, preparing, self._retrying | recent, now_ms)
+        for partition, activity in found.items():
             self._broken[partition] = activity, now_ms
 
     def at_death(
@@ -41,8 +54,8 @@ class Evidence:
         """Return the partitions with unfinished work. `called` have unanswered messages."""
         broken = self._broken.items()
         found = {each: how for each, (how, at_ms) in broken if now_ms - at_ms < self._young_ms}
-        partitions = [*worker.loading(), *preparing, *called]
-        return found | self._at_work(worker, partitions, preparing, now_ms)
+        partitions = [*worker.loading(), *preparing, *called, *sorted(self._retrying)]
+        return found | self._at_work(worker, partitions, preparing, self._retrying, now_ms)
 
     def is_young(self, worker: Worker, holding: HeldPartition, now_ms: int) -> bool:
         """Return whether a partition has begun lately. A worker's silence does not age it."""
@@ -54,6 +67,7 @@ class Evidence:
         worker: Worker,
         partitions: Iterable[PartitionId],
         preparing: Container[PartitionId],
+        retrying: Container[PartitionId],
         now_ms: int,
     ) -> dict[PartitionId, Activity]:
         found = {}
@@ -63,6 +77,8 @@ class Evidence:
                 found[partition] = Activity.PREPARING
             elif holding is None or partition in worker.assign:
                 continue
+            elif partition in retrying:
+                found[partition] = Activity.RETRYING
             elif holding.stage is Stage.ASSIGNED:
                 found[partition] = Activity.LOADING
             elif self.is_young(worker, holding, now_ms):

@@ -5,8 +5,10 @@ The next worker starts them one at a time, the likeliest first. If it dies too, 
 had begun remain suspect, so their number falls. The only suspect of a repeated death is *confined*:
 it stays without a time limit, and its messages fail while no worker serves it.
 
-Reminders, feeds and items need no message, so they leave no evidence. If the worker has such work,
-or if nothing else explains its death, each young partition that came from another death is suspect.
+Background work, such as a feed or an item, leaves no evidence. If the worker has such work, or if
+nothing else explains its death, each young partition that came from another death is suspect.
+Feeds and entities count their own attempts, and report when they retry what a death interrupted.
+That is evidence of a repeated death, however long they have postponed the retry.
 
 An application with a grace period prefers to keep its partitions. So if its worker returns in time,
 the leader does not learn of the suspects of a first death.
@@ -44,6 +46,10 @@ class _Record:
     deaths: int = 0
     is_confined: bool = False
 
+    @property
+    def is_repeated(self) -> bool:
+        return self.deaths > 1 or self.activity is Activity.RETRYING
+
 
 class Suspects:
     """The suspects of one member, in the order in which the next worker starts them."""
@@ -70,7 +76,7 @@ class Suspects:
             called = {p: None for p in called if p in self.known or self._follows_a_death(p)}
         found = self.evidence.at_death(worker, called, preparing, now_ms)
         self._blame(worker, found, now_ms, has_hidden_work=worker.has_background_work)
-        is_repeated = any(record.deaths > 1 for record in self.known.values())
+        is_repeated = any(record.is_repeated for record in self.known.values())
         self.is_reported = is_repeated or not self._core.limits.worker_grace_ms
 
     def application_lost(self, worker: Worker, preparing: list[PartitionId], now_ms: int) -> None:
@@ -91,7 +97,8 @@ class Suspects:
         found = {
             p: how for p, how in found.items() if how is Activity.PREPARING or self._is_mine(p)
         }
-        if has_hidden_work or not found:
+        retrying = {p for p, how in found.items() if how is Activity.RETRYING}
+        if (has_hidden_work and not retrying) or not found:
             for partition, holding in worker.held.items():
                 is_young = self.evidence.is_young(worker, holding, now_ms)
                 if is_young and self._follows_a_death(partition):
@@ -101,12 +108,13 @@ class Suspects:
             holding = worker.held.get(partition)
             return found[partition], 0 if holding is None else -holding.started_ms
 
-        blamed = sorted([p for p in found if p in self.known] or found, key=likeliest_first)
+        repeated = [p for p in found if p in self.known or p in retrying]
+        blamed = sorted(repeated or found, key=likeliest_first)
         records = {p: self._count_death(p, found[p], now_ms) for p in blamed}
         self.clear()
         self.known = records
         self._begin_wait(now_ms)
-        if len(blamed) == 1 and records[blamed[0]].deaths > 1:
+        if len(blamed) == 1 and records[blamed[0]].is_repeated:
             self._confine(blamed[0], now_ms)
 
     def _count_death(self, partition: PartitionId, activity: Activity, now_ms: int) -> _Record:

@@ -13,13 +13,15 @@ from parti_shard.ids import PartitionId
 class Activity(IntEnum):
     """What a lost worker was doing with a partition; the likeliest cause comes first."""
 
-    LOADING = 1
-    PREPARING = 2  # for a warm move
-    ANSWERING = 3  # a message was unanswered
-    RUNNING = 4  # it had just started the partition, whose reminders and feeds need no message
+    RETRYING = 1  # work during which an earlier worker had died
+    LOADING = 2
+    PREPARING = 3  # for a warm move
+    ANSWERING = 4  # a message was unanswered
+    RUNNING = 5  # it had just started the partition, whose reminders and feeds need no message
 
 
 _PHRASES = {
+    Activity.RETRYING: "while it retried a reminder, tell or record that a crash had interrupted",
     Activity.LOADING: "while it loaded the partition",
     Activity.PREPARING: "while it prepared the partition",
     Activity.ANSWERING: "while it handled a message of the partition",

@@ -1,9 +1,13 @@
 """A worker's output is sent in the right order and in frames of bounded size."""
 
+from contextlib import suppress
+
 from parti import Executed, Reason
 from parti import _limits as limits
 from parti._serving.outbox import Outbox
+from parti._serving.retries import reported_retry
 from parti_proto import errors_pb2
+from parti_sidecar.rpc.frame_codec import worker_input
 
 
 async def test_released_is_sent_after_the_last_result() -> None:
@@ -32,6 +36,16 @@ async def test_results_of_one_loop_iteration_share_a_frame_until_it_is_full() ->
     frames = [outbox.take(), outbox.take()]
     assert [list(one.results.id) for one in frames if one is not None] == [[0, 1, 2, 3], [4, 5]]
     assert outbox.take() is None
+
+
+def test_a_partition_is_reported_until_its_last_retry_has_ended() -> None:
+    outbox = Outbox(lambda: None)
+    with suppress(KeyError), reported_retry(outbox, 1):
+        with reported_retry(outbox, 1), reported_retry(outbox, 2):
+            pass
+        raise KeyError
+    frames = [worker_input(frame) for frame in iter(outbox.take, None)]
+    assert [frame.retrying for frame in frames] == [{1}, {1, 2}, {1}, set()]
 
 
 async def test_errors_name_their_position_in_their_own_frame() -> None:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from asyncio import all_tasks, current_task, ensure_future, sleep
+from types import SimpleNamespace
 
 import pytest
 
+from parti.entities._runtime.code import InterruptedCallError
+from parti.entities._runtime.due.status import may_be_fatal, summary
 from parti.entities.testing import Sandbox
+from parti.testing import FakeSidecar
 from tests.parti.entities.kinds import GATES, Log
 from tests.parti.entities.tapped import Gate
 from tests.parti_host.inspection_helpers import rows
@@ -78,6 +82,38 @@ async def test_work_that_keeps_killing_its_worker_backs_off_and_is_not_lost(how,
         GATES["g"].open.set()
         await box.advance(480)
         assert await box.entity(Report, "a").read() == ["g"]
+
+
+async def test_only_a_retry_after_two_unfinished_attempts_is_reported(monkeypatch):
+    reports, take = [], FakeSidecar.worker_said
+
+    def record(self, worker, frame):
+        if frame.HasField("retrying"):
+            reports.append(list(frame.retrying.partitions))
+        take(self, worker, frame)
+
+    monkeypatch.setattr(FakeSidecar, "worker_said", record)
+    GATES.clear()
+    async with Sandbox(Report, partitions=1) as box:
+        await box.entity(Report, "a").order("tell")
+        for _ in range(3):
+            await interrupt_turn(box)
+        assert reports == []
+        box._now_s += 30
+        box.worker._calls.scheduler.rescan()
+        await GATES["g"].reached.wait()
+        await until(lambda: reports == [[0]])
+        GATES["g"].open.set()
+        await until(lambda: reports == [[0], []])
+
+
+@pytest.mark.parametrize(
+    ("error", "failures", "expected"),
+    [(InterruptedCallError, 2, True), (InterruptedCallError, 1, False), (ValueError, 2, False)],
+)
+def test_only_repeated_interruptions_make_a_failed_row_suspect(error, failures, expected):
+    plan = SimpleNamespace(attempts=0, failures=failures, error=summary(error("lost")))
+    assert may_be_fatal(plan) is expected
 
 
 async def test_a_tell_that_waited_through_two_moves_is_listed_without_failures():

@@ -330,6 +330,85 @@ def test_a_worker_that_dies_without_a_cause_confines_no_partition_that_was_serve
     assert (suspects(bench), released(bench)) == ({}, [1])
 
 
+def retries(bench: Bench, *partitions: int) -> None:
+    bench.worker_sends(WorkerInput(retrying=frozenset(partitions)))
+
+
+def test_a_postponed_retry_confines_its_partition_at_each_death():
+    bench = with_old_partition(has_background_work=True)
+    for _ in range(2):
+        inherited(bench, 1)
+        answering(bench, 2)
+        retries(bench, 0)
+        dies(bench)
+        assert (suspects(bench), released(bench)) == ({0: "RETRYING"}, [1, 2])
+        bench.grant(1, OTHER)
+        bench.grant(2, OTHER)
+        bench.tick(2 * LIMITS.suspect_wait_ms)
+        assert (released(bench), is_confined(bench)) == ([], True)
+        restarts(bench)
+        assert assigned(bench) == [0]
+        starts(bench, 0)
+        bench.tick(LIMITS.suspect_ms)
+        assert suspects(bench) == {}
+
+
+def test_a_retry_clears_the_suspects_that_were_only_started():
+    bench = with_old_partition()
+    for partition in (1, 2):
+        inherited(bench, partition)
+    dies(bench)
+    restarts(bench)
+    bench.router._owner.current.has_background_work = True
+    for partition in (1, 2):
+        assert assigned(bench) == [partition]
+        starts(bench, partition)
+        bench.tick(1_000)
+    retries(bench, 1)
+    dies(bench)
+    assert (suspects(bench), released(bench), is_confined(bench)) == ({1: "RETRYING"}, [2], True)
+
+
+def test_a_retry_that_has_ended_or_is_not_held_is_no_evidence():
+    bench = with_old_partition(has_background_work=True)
+    retries(bench, 0)
+    retries(bench, 1, 99)
+    dies(bench)
+    assert (suspects(bench), released(bench)) == ({}, [0])
+
+
+@pytest.mark.parametrize(
+    ("broken", "later_ms", "is_cause"),
+    [([0], 50, True), ([], 50, False), ([0], LIMITS.suspect_ms, False)],
+)
+def test_a_retry_fails_before_its_application_is_known_to_have_died(broken, later_ms, is_cause):
+    bench = with_old_partition(has_background_work=True)
+    retries(bench, 0)
+    bench.tick(LIMITS.suspect_ms)
+    retries(bench)
+    bench.tick(later_ms)
+    bench.router.worker_broke_off(WORKER, broken, bench.now_ms)
+    bench.router.worker_crashed(WORKER, bench.now_ms)
+    assert is_confined(bench) is is_cause
+
+
+def test_a_retry_does_not_clear_a_suspect_that_was_at_work():
+    bench = confined()
+    restarts(bench)
+    assert assigned(bench) == [1]
+    bench.serve(2)
+    retries(bench, 2)
+    dies(bench)
+    assert (suspects(bench), is_confined(bench)) == ({2: "RETRYING", 1: "LOADING"}, False)
+
+
+def test_a_retry_is_reported_as_a_repeated_death_during_a_grace():
+    bench = with_old_partition(RouterLimits(worker_grace_ms=1_000))
+    retries(bench, 0)
+    dies(bench)
+    assert is_confined(bench)
+
+
 def test_a_confined_partition_stays_and_its_messages_fail_until_it_has_started():
     bench = confined()
     bench.router.take_released()

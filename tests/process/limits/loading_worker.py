@@ -1,15 +1,19 @@
 """A worker that dies while it loads partition 3, in the step that the file `fatal` names.
 
-`python loading_worker.py KIND FOLDER`, where KIND is `sdk` or `http`.
+`python loading_worker.py KIND FOLDER`, where KIND is `sdk`, `http` or `grpc` (without an SDK).
 Each death adds a line to the file `deaths`.
 """
 
 import os
+import queue
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+import grpc
+
 import parti
+from parti_proto import app_pb2, app_pb2_grpc
 
 FATAL = 3
 KIND, FOLDER = sys.argv[1], Path(sys.argv[2])
@@ -51,7 +55,27 @@ class Handler(BaseHTTPRequestHandler):
     do_PUT = do_POST = do_DELETE = respond  # noqa: N815
 
 
-if KIND == "http":
+def serve_without_sdk():
+    stub = app_pb2_grpc.WorkerStub(grpc.insecure_channel(os.environ["PARTI_ADDRESS"]))
+    frames = queue.Queue()
+    hello = app_pb2.Hello(protocol_version=1, name="plain", credits=8, partition_credits=1)
+    frames.put(app_pb2.WorkerFrame(hello=hello))
+    for frame in stub.Attach(iter(frames.get, None), wait_for_ready=True):
+        answer = app_pb2.WorkerFrame()
+        for each in frame.assign:
+            reach("starting", each.partition)
+            answer.started.add(partition=each.partition, epoch=each.epoch)
+        for message_id in frame.deliver.id:
+            answer.results.id.append(message_id)
+            answer.results.payload.append(b"ok")
+        for each in (*frame.cancel, *frame.revoke):
+            answer.released.add(partition=each.partition, epoch=each.epoch)
+        frames.put(answer)
+
+
+if KIND == "grpc":
+    serve_without_sdk()
+elif KIND == "http":
     ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
 else:
     parti.Worker(handle, prepare=prepare, on_assigned=load).run_forever()

@@ -17,6 +17,7 @@ from tests.process.http_workers.servers import PARTITIONS, ask
 from tests.process.limits.fatal_work import Report
 from tests.process.ports import claimed_base_port
 from tests.released.programs import TODAY
+from tests.support.sdks import go_worker_app
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
@@ -54,28 +55,28 @@ async def cluster_of(folder, worker, *arguments, **options):
             raise
 
 
-async def keeper_of(harness, *, confined):
+async def keeper_of(harness, *, confined, cause=""):
     """Return the member that the leader lists with the fatal partition as a suspect, if any."""
     for name, row in (await harness.members("m1")).items():
-        if any(each.partition == FATAL and each.confined >= confined for each in row.suspects):
-            return name
+        for each in row.suspects:
+            if each.partition == FATAL and each.confined >= confined and cause in each.cause:
+                return name
     return None
 
 
-async def check_confinement(harness, fails_as_confined=None, *, confined=True):
+async def check_confinement(harness, fails_as_confined=None, *, cause=""):
     """Restart the workers until one member keeps only the fatal partition, and its calls fail."""
 
     async def is_kept_alone():
         fails = fails_as_confined is None or await fails_as_confined()
-        if (keeper := await keeper_of(harness, confined=confined)) is not None:
+        if (keeper := await keeper_of(harness, confined=True, cause=cause)) is not None:
             (other,) = set(MEMBERS) - {keeper}
             if not (await harness.status(other)).worker_attached:
                 await asyncio.to_thread(harness.cluster.reload_workers, [other])
                 await eventually(lambda: has_worker(other), f"{other} has a worker")
             kept = set(await harness.owned(keeper, "m1"))
             served = set(await harness.owned(other, "m1"))
-            is_alone = kept == {FATAL} or not confined
-            return fails and is_alone and FATAL in kept and len(kept | served) == PARTITIONS
+            return fails and kept == {FATAL} and len(kept | served) == PARTITIONS
         await asyncio.to_thread(harness.cluster.start_ended)
         return False
 
@@ -107,11 +108,15 @@ def message_fails(client):
         pytest.param("sdk", "preparing", marks=long),
         ("http", "in_first_call"),
         pytest.param("http", "starting", marks=long),
+        pytest.param("grpc", "starting", marks=long),
+        pytest.param("go", "in_first_call", marks=[pytest.mark.external, long]),
     ],
 )
 async def test_a_workers_fatal_partition_is_confined(tmp_path, kind, step):
     options = {"http_path": "/messages"} if kind == "http" else {}
     worker = [*LOADING, kind, tmp_path]
+    if kind == "go":
+        worker = [*go_worker_app(Path(__file__).with_name("loading_go")), tmp_path]
     async with (
         cluster_of(tmp_path, worker, *(HOOKS if options else ()), **options) as harness,
         parti.Client(harness.cluster.addresses("m1").app) as client,
@@ -151,40 +156,41 @@ async def test_a_partition_that_kills_the_gateways_server_is_confined(tmp_path, 
         await check_confinement(harness, fails)
 
 
-async def test_a_partition_that_kills_the_hosts_application_is_confined(tmp_path):
+@pytest.mark.parametrize("work", ["call", pytest.param("reminder", marks=long)])
+async def test_a_partition_that_kills_the_hosts_application_is_confined(tmp_path, work):
     store = f"sqlite:///{tmp_path}/entities.db"
     async with cluster_of(tmp_path, fatal_work("host", "-"), entity_store=store) as harness:
+        url = f"http://{harness.cluster.addresses('m1').http}"
 
         async def fails():
-            url = f"http://{harness.cluster.addresses('m1').http}"
             got = await call(url, "Log.cancel", KEY, timeout_ms=2_000)
             return got.status == 503 and f"{FATAL} is confined" in str(got.body)
 
-        await check_confinement(harness, fails)
+        if work == "call":
+            await check_confinement(harness, fails)
+        else:
+            assert (await call(url, "Log.add_later", KEY, "x", 0.5)).status == 200
+            await check_confinement(harness, cause="retried")
 
 
 @long
-async def test_a_partition_whose_reminder_kills_its_worker_stays_with_the_second(tmp_path):
-    """The entity runtime then postpones the reminder, so no third death need follow."""
+async def test_a_partition_whose_postponed_reminder_kills_its_worker_is_confined(tmp_path):
     worker = fatal_work("reminder", f"sqlite:///{tmp_path}/entities.db")
     async with (
         cluster_of(tmp_path, worker) as harness,
         parti.Client(harness.cluster.addresses("m1").app) as client,
     ):
         await client.entity(Report, KEY).order()
-        await eventually(lambda: keeper_of(harness, confined=False), "it is suspect")
-        await check_confinement(harness, confined=False)
+        await check_confinement(harness, cause="retried")
 
 
 @long
 @pytest.mark.external
-async def test_a_partition_whose_feed_kills_its_worker_stays_with_the_second(tmp_path):
-    """The feed then postpones the record, during which the partition is served."""
+async def test_a_partition_whose_postponed_record_kills_its_worker_is_confined(tmp_path):
     with running("redis", tmp_path) as broker:
         async with (
             cluster_of(tmp_path, fatal_work("feed", broker.address)) as harness,
             broker.source("orders", PARTITIONS) as feed,
         ):
             await feed.publish(KEY, b"fatal")
-            await eventually(lambda: keeper_of(harness, confined=False), "it is suspect")
-            await check_confinement(harness, confined=False)
+            await check_confinement(harness, cause="retried")

@@ -32,6 +32,7 @@ class Outbox:
         self._full: deque[app_pb2.WorkerFrame | bytes] = deque()  # sealed frames, oldest first
         self._started: list[app_pb2.Started] = []
         self._released: list[app_pb2.Released] = []
+        self._retries: dict[int, int] = {}  # how many are running, by partition
         self._closing = False
         self._closing_within_ms = 0
 
@@ -121,6 +122,16 @@ class Outbox:
         """Queue the report that the application behind this worker has died with this work."""
         self._full.append(app_pb2.WorkerFrame(crash=app_pb2.Crash(partitions=partitions)))
         self._wake()
+
+    def count_retry(self, partition: int, change: int) -> None:
+        """Count a retry's start (1) or end (-1); queue the retrying partitions if they change."""
+        before = self._retries.pop(partition, 0)
+        if before + change:
+            self._retries[partition] = before + change
+        if not (before and before + change):
+            retrying = app_pb2.Retrying(partitions=list(self._retries))
+            self._full.append(app_pb2.WorkerFrame(retrying=retrying))
+            self._wake()
 
     def report_load(self, load: app_pb2.Load) -> None:
         """Queue a report of handler time and charges."""

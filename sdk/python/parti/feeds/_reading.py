@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from parti._serving.handler import GiveBack
 from parti._serving.owned_partition import OwnedPartition
+from parti._serving.retries import reported_retry
 from parti._transport.calls import Backoff
 from parti.feeds import _failures as failures
 from parti.feeds import _limits as limits
@@ -327,7 +328,8 @@ class Reading:
         self._update(error=f"{text}: fix the handler, or skip it with `parti feeds set-position`")
         await asyncio.sleep(backoff_s(crashes))
         async with tasks.held_if_possible(self._suspects, limits.SUSPECT_WAIT_S_MAX):
-            await self._run_counted(message)
+            with reported_retry(self._owned.assignment.outbox, self._owned.partition):
+                await self._run_counted(message)
         self._update(error="")
 
     async def _run_counted(self, message: FeedMessage) -> None:

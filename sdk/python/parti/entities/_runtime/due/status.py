@@ -16,6 +16,7 @@ Status = Literal["failing", "paused", "blocked", "scheduled"]
 # Libraries have errors of that name too, so the name alone does not show a chosen pause.
 _PAUSE: Final = re.compile(r"RetryAfter: [\d.e+]+ s(, caused by |\Z)")
 _NEEDS_NEWER_CODE: Final = ("NewerArgumentsError: ", "DroppedValueError: ")
+_INTERRUPTED: Final = "InterruptedCallError: "
 
 
 def readable_plan(row: Due) -> Plan | None:
@@ -42,6 +43,14 @@ def unfinished(plan: Plan) -> int:
     The latest attempt may still be running, and a move may have left the first one unused.
     """
     return plan.attempts - 1 if plan.attempts > 2 else 0
+
+
+def may_be_fatal(plan: Plan) -> bool:
+    """Return whether a worker, or the entity host's application, keeps dying with a row.
+
+    One attempt does not show that: any crash interrupts it, and a move may have left it unused.
+    """
+    return plan.attempts > 1 or (plan.failures > 1 and plan.error.startswith(_INTERRUPTED))
 
 
 def keeps_failing(row: Due, plan: Plan) -> bool:
