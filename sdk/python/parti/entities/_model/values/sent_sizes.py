@@ -4,7 +4,6 @@ from typing import Any, Final
 
 from parti.entities._model.values import sizes
 from parti.entities._model.values.decoding import Reader
-from parti.entities._model.values.iterators import may_hold_iterator
 from parti.entities._model.values.plain import pack
 
 # No sidecar accepts a payload of half this size, and JSON is at most 2.25 times smaller than
@@ -28,12 +27,9 @@ class SentPacker:
         self._has_large_models = sizes.has_large_models(hint)
         self._pack_into = sizes.packer_for([hint], 2 * BYTES_MAX)
         self._last_bytes = 0
-        self._has_iterators = may_hold_iterator(hint)  # a second attempt would find them empty
 
     def packed(self, value: Any) -> bytes:
         """Return what `pack` returns, or raise TooLargeError."""
-        if self._has_iterators:
-            return pack(value)
         expected_bytes = self._last_bytes
         if self._has_large_models:
             expected_bytes = sizes.estimated_bytes(value)
