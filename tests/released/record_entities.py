@@ -95,6 +95,7 @@ WRITERS: Final[dict[str, Writer]] = {
     "unions": module("unions", "old", "book"),
     "receipts": module("receipts"),
     "tells": module("tells"),
+    "erased": module("erased", "write"),
     "generics": module("generics"),
     "library": write_library,
     "versions": write_versions,

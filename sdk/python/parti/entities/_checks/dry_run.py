@@ -35,14 +35,13 @@ from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.versions.recorded import Recorded
 from parti.entities._model.wire import PLANS, Plan
 from parti.entities._runtime.code import target_of
+from parti.entities._runtime.due.erasure import is_own_reminder
 from parti.entities._runtime.due.tell_sequences import CANCELLED
 from parti.entities._runtime.logs import (
-    DELETE_ENTRIES,
     ENTRY_KIND,
     Row,
     check_logs,
 )
-from parti.entities._runtime.maps import DELETE_MAP
 from parti.entities._runtime.newer_fields import DeclaredFields
 from parti.entities._runtime.scanned_logs import ScannedLogs
 from parti.entities.stores import Due, QueryTable, Saved
@@ -298,7 +297,7 @@ class DryRun:
         name = f"{row.kind} {row.key!r}, " + ("a tell" if is_tell else f"reminder {row.name!r}")
         with self._noting(name):
             plan = PLANS.unpack(row.call)
-            if plan.method in (DELETE_ENTRIES, DELETE_MAP, CANCELLED):
+            if is_own_reminder(plan) or plan.method == CANCELLED:
                 return
             if row.kind not in self._kinds:
                 raise LookupError(f"the kind {row.kind} has no class")
