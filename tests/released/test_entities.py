@@ -8,13 +8,18 @@ import parti
 from parti.entities._runtime.releases import RenamedError
 from parti.entities.testing import Sandbox, check_shapes
 from tests.parti.entities.kinds import Log
+from tests.parti.entities.table_helpers import command
+from tests.parti.entities.tapped import select
 from tests.parti_host.conftest import app  # noqa: F401 - a fixture
 from tests.parti_host.hosted import Hosted
+from tests.released import erased
+from tests.released.applications import run
 from tests.released.archives import each_archive, unpack
 from tests.released.chat import ENTRIES, Chat
 from tests.released.journal import EXACT, Journal
 from tests.released.library import OPEN_PAGE, TYPED, UNTYPED, Shelf
 from tests.released.meters import ASSIGNED, MOVED, Meter
+from tests.released.programs import released
 from tests.released.shop import KEYS, LINE, NOW, Ledger, Order
 from tests.released.tells import LETTERS, SENDERS, Box
 
@@ -46,6 +51,21 @@ async def test_blocked_tells_keep_their_order_and_call_ids_hold(url):
         assert await box.entity(Box, "all").read() == {key: [0] for key in SENDERS}
         await box.run_for(7_200)
         assert await box.entity(Box, "all").read() == {x: [*range(LETTERS + 1)] for x in SENDERS}
+
+
+@pytest.mark.slow_cases
+@each_archive("erased")
+async def test_an_interrupted_erasure_is_finished(url):
+    assert len(await select(url, "SELECT 1 FROM parti_due")) > 1
+    assert await erased.serve(url) == [99]
+    assert await select(url, "SELECT 1 FROM parti_due") == []
+
+
+@pytest.mark.external
+@each_archive("erased")
+async def test_the_last_release_runs_no_tell_of_an_interrupted_erasure(url):
+    assert run(released(), erased.__name__, url, "serve") == "[]"
+    assert await erased.serve(url) == [99, 99]
 
 
 class RenamedBox(parti.Entity, name="Box"):
@@ -98,6 +118,15 @@ async def test_maps_of_a_release_are_kept_and_its_cleared_ones_are_deleted(url):
         for key in KEYS:
             assert await box.entity(Meter, key).read() == (entries, len(entries), {"new": 2})
         assert len(await box.worker._common.database.keys("~Meter.cleared")) == len(KEYS)
+
+
+@pytest.mark.external
+@each_archive("erased")
+async def test_the_last_release_serves_and_checks_beside_the_query_table_of_a_map(url):
+    await erased.serve(url)
+    await command("table", url, "Inbox.later", "numbers", "value:number")
+    assert run(released(), erased.__name__, url, "serve") == "[99, 99]"
+    assert "0 failed" in run(released(), "parti.entities", "check", erased.__name__, url)
 
 
 @pytest.mark.slow_cases

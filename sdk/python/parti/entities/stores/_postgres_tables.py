@@ -22,7 +22,7 @@ AND NOT starts_with(relname, '{DRAFT_PREFIX}')
 """  # noqa: S608 - a constant
 _KIND: Final = re.compile(r"""WHEN \(\(new\."?kind"? = '((?:[^']|'')*)'::""")
 _LITERAL: Final = re.compile(r"E'((?:[^']|'')*)'")
-_FIELDS: Final = re.compile(rf"new\.data\)?, ARRAY\[((?:{_LITERAL.pattern}(?:, )?)+)\]")
+_FIELDS: Final = re.compile(rf"new\.data, ARRAY\[((?:{_LITERAL.pattern}(?:, )?)+)\]")
 _ALTERNATIVES: Final = re.compile(r"\(coalesce\(f\[(\d+)\](?:, f\[(\d+)\])+\)\)")
 
 
