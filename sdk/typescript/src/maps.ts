@@ -84,6 +84,7 @@ export class OpenMap implements EntityMap<unknown> {
   #isCleared = false;
   #changeCount = 0;
   #unfinishedReads = 0;
+  #unstartedReads = 0;
   /** The keys of concurrent reads, which share a request. */
   #batch?: { keys: Set<string>; done: Promise<void> };
 
@@ -146,10 +147,17 @@ export class OpenMap implements EntityMap<unknown> {
 
   /** Ends the reads of a method. An entry that it has replaced unread may have newer fields. */
   async finishReads(): Promise<void> {
-    if (this.#unfinishedReads) {
-      throw new Error(`${this.#c.title} reads ${this.#title} without await: add it`);
-    }
+    if (this.#unfinishedReads) throw this.#withoutAwait();
     await this.#lookUpChanged(({ value }) => typeof value === "object" && value !== null);
+  }
+
+  /** Throws if a read has never started. It is truthy, so it may have caused the method's error. */
+  checkStarted(): void {
+    if (this.#unstartedReads) throw this.#withoutAwait();
+  }
+
+  #withoutAwait(): Error {
+    return new Error(`${this.#c.title} reads ${this.#title} without await: add it`);
   }
 
   /** Returns the fields that a turn's answer has for these maps, each after a comma. */
@@ -194,6 +202,7 @@ export class OpenMap implements EntityMap<unknown> {
   #read<T>(work: () => Promise<T>): Promise<T> {
     let started: Promise<T> | undefined;
     const run = async () => {
+      this.#unstartedReads--;
       try {
         if (!this.#c.running) throw new Error(`${this.#c.title} has ended and cannot read maps`);
         return await work();
@@ -202,6 +211,7 @@ export class OpenMap implements EntityMap<unknown> {
       }
     };
     this.#unfinishedReads++;
+    this.#unstartedReads++;
     return {
       then: (onValue, onError) => (started ??= run()).then(onValue, onError),
       catch: (onError) => (started ??= run()).catch(onError),

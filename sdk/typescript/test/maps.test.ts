@@ -163,6 +163,18 @@ for (const [name, run, cause] of WRONG) {
   });
 }
 
+test("a read without await is not answered as a duplicate, but a running one may be left", async () => {
+  const reject = (isKnown: unknown) => {
+    if (isKnown) throw new EntityError("Duplicate");
+  };
+  const forgets = await filled((c) => reject(c.maps.items.get("none")));
+  await assert.rejects(forgets.run(), { reason: "HANDLER_FAILED", message: /items without await/ });
+  const races = await filled((c) =>
+    Promise.all([Promise.resolve(true).then(reject), c.maps.items.get("none")]),
+  );
+  await assert.rejects(races.run(), EntityError);
+});
+
 const got = async (c: Context, key: string) => (await c.maps.items.get(key)) ?? { n: 0 };
 
 test("a shared method cannot change a map", async () => {

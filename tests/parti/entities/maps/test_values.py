@@ -133,6 +133,26 @@ async def test_a_read_without_await_fails_its_call(script, call):
 
 
 @in_both_calls
+@pytest.mark.parametrize("in_group", [False, True])
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+async def test_a_read_without_await_is_not_answered_as_a_duplicate(script, call, in_group):
+    def reject(is_known):
+        if is_known:
+            raise ExceptionGroup("", [parti.EntityError()]) if in_group else parti.EntityError
+
+    async def forget(entity):
+        reject(entity.texts.get("absent"))
+
+    async def remember(entity):
+        reject(await entity.texts.get("absent") is None)
+
+    with pytest.raises(parti.HandlerFailed, match=r"Box.texts without `await`"):
+        await call(script, forget)
+    with pytest.raises(parti.EntityError):
+        await call(script, remember)
+
+
+@in_both_calls
 async def test_a_read_whose_task_is_cancelled_before_it_begins_is_no_mistake(script, call):
     async def cancel(entity):
         task = asyncio.create_task(entity.texts.get("a"))
@@ -220,7 +240,8 @@ async def test_what_a_task_changes_while_interceptors_end_is_saved():
 @in_both_calls
 @pytest.mark.parametrize("ending", ["result", "error"])
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-async def test_a_call_leaves_no_cycle_that_keeps_its_values(script, call, ending):
+async def test_a_call_leaves_no_cycle_that_keeps_its_values(script, call, ending, caplog):
+    caplog.set_level("CRITICAL", "parti")  # pytest would keep the traceback of a logged error
     kept = []
 
     async def read(entity):
@@ -232,7 +253,7 @@ async def test_a_call_leaves_no_cycle_that_keeps_its_values(script, call, ending
     await script.put("items", {"a": Item()})
     gc.disable()
     try:
-        with contextlib.suppress(parti.EntityError):
+        with contextlib.suppress(parti.HandlerFailed):
             await call(script, read)
         await script.turn(lambda _: None)
         assert kept[0]() is None

@@ -1,6 +1,7 @@
 """Ends the use of maps by a Python call: encodes a turn's values, and checks that none is lost."""
 
 from parti.entities._model.activity import Turn
+from parti.entities._model.answers import is_expected
 from parti.entities._model.kinds import Kind
 from parti.entities._model.logs import Logs
 from parti.entities._model.map_field import MapField, OpenMap
@@ -55,14 +56,27 @@ def is_edited(logs: Logs | None) -> bool:
 
 def check_use(title: str, logs: Logs | None, kind: Kind, entity: object) -> None:
     """Raise RuntimeError if a call did not await a read, or keeps a value."""
-    for opened in _opened(logs):
-        if opened.forget_reads():
-            raise RuntimeError(f"{title} reads {opened.own.title} without `await`: add it")
+    _check_awaited(title, logs)
     if _keeps_value(logs, kind, entity):
         raise RuntimeError(
             f"{title} keeps a value of a map in a private attribute, where later changes would "
             "not be saved: keep its key or a copy"
         )
+
+
+def check_raised(title: str, logs: Logs | None, error: BaseException) -> None:
+    """Raise RuntimeError if a call has chosen its error, and did not await a read.
+
+    That read is true, so the error may say that a new key is a duplicate.
+    """
+    if is_expected(error):
+        _check_awaited(title, logs)
+
+
+def _check_awaited(title: str, logs: Logs | None) -> None:
+    for opened in _opened(logs):
+        if opened.forget_reads():
+            raise RuntimeError(f"{title} reads {opened.own.title} without `await`: add it")
 
 
 def clean_up(logs: Logs | None, loaded: LoadedEntity, kind: Kind, entity: object) -> None:
