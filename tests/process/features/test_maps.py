@@ -3,10 +3,12 @@
 import asyncio
 import itertools
 import random
+import signal
 
 import pytest
 
 import parti
+from parti_cli.dev.processes import send_signal, wait_ended
 from tests.bench.entities import large_maps
 from tests.bench.entities.cluster import WAIT_S, cluster_on
 from tests.bench.entities.faults import Faults
@@ -115,14 +117,26 @@ async def test_calls_of_an_entity_with_entries_wait_while_the_last_release_owns_
 
 
 @pytest.mark.external
-async def test_a_host_of_the_last_release_lets_such_calls_wait_too(postgres):
+async def test_such_calls_wait_at_a_host_of_the_last_release_and_run_at_an_updated_one(postgres):
     url, hosted = postgres.fresh_url(), TODAY.with_sdk(hosted_couriers.__name__)
     with cluster_on(url, members=1, programs=released(), hosted=hosted) as cluster:
         await large_maps.fill(url, "Log", 1)
         async with parti.Client(cluster.addresses("m1").app) as client:
             assert await client.entity(Log, "without entries", timeout=WAIT_S).read() == {}
+            entity = client.entity(Log, "1", timeout=WAIT_S)
+            waiting = asyncio.gather(entity.receive("a", 7, ""), entity.read())
             with pytest.raises(parti.NotExecuted, match="does not declare"):
                 await client.entity(Log, "1", timeout=2).read()
+            assert not waiting.done()
+            with cluster._changing() as state:
+                state.worker_command = [*hosted, "entries"]
+            host = cluster.member("m1").host
+            send_signal(host, signal.SIGTERM)
+            assert await asyncio.to_thread(wait_ended, host, WAIT_S)
+            await asyncio.to_thread(cluster.reload_workers)  # which starts today's host
+            await waiting
+            assert await entity.read() == {"a": [7]}
+            assert len(await select(url, "SELECT 1 FROM parti_entity WHERE kind ^@ '~'")) == 1
 
 
 async def test_small_and_large_maps_are_compared(postgres):

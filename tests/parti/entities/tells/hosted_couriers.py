@@ -1,9 +1,13 @@
-"""The application of `couriers.py` behind the entity host. As a program, it listens on $PORT."""
+"""The application of `couriers.py` behind the entity host. As a program, it listens on $PORT.
+
+Its arguments name maps, which it declares and does not use.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import os
+import sys
 
 from tests.parti.entities.tells.couriers import PAUSE_S, outcome
 from tests.parti_host.application import Application, Line
@@ -43,7 +47,10 @@ class Couriers(Application):
 
 
 async def main() -> None:
-    await Couriers(int(os.environ["PORT"])).start()
+    application = Couriers(int(os.environ["PORT"]))
+    if maps := sys.argv[1:]:
+        application.more |= {"maps": maps}
+    await application.start()
     await asyncio.Event().wait()
 
 
