@@ -49,6 +49,7 @@ PARTS += ("tells", "host-ids", "tell-scaling", "bulk-repair", "clean-up", "large
 @click.option("--per-entity", default=10, help="backlog: the number of tells for each entity.")
 @click.option("--ids", default=8_000, help="cpu: the number of ids that are replayed.")
 @click.option("--call-ids", default=10_000_000, help="clean-up: the number of stored call ids.")
+@click.option("--buffers", default="128MB", help="PostgreSQL's shared_buffers, without --failover.")
 @click.option("--failing", default=5_000, help="bulk-repair: the entities with failing tells.")
 @click.option("--rounds", default=6, help="tells, host-ids, tell-scaling: the number of rounds.")
 @click.option("--count", default=4_000, help="tells, host-ids: the tells or calls of a round.")
@@ -72,6 +73,7 @@ def main(
     per_entity,
     ids,
     call_ids,
+    buffers,
     failing,
     rounds,
     count,
@@ -107,7 +109,7 @@ def main(
         with (
             running_replicated()
             if failover and part.endswith("faults")
-            else running_postgres() as postgres
+            else running_postgres(f"shared_buffers={buffers}") as postgres
         ):
             print(uvloop.run(known[part](postgres)), flush=True)
 

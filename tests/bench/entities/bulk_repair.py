@@ -20,6 +20,7 @@ from click.testing import CliRunner
 from msgspec import Raw
 
 import parti
+from parti.entities._limits import TIDY_EVERY_S
 from parti.entities._model.wire import JSON_PLAN, Plan, pack, to_json
 from parti.entities._runtime.records import due_row
 from parti.entities.stores import Due, Store, store_at
@@ -36,6 +37,7 @@ from tests.support.postgres import Postgres
 TELLS_PER_ENTITY: Final = 4
 CALL_EVERY_S: Final = 0.1
 PAUSE_MS: Final = 512_000
+FOUND_S: Final = TIDY_EVERY_S + 3  # so that a rescan has found all first attempts when they are due
 
 
 class Run(NamedTuple):
@@ -90,9 +92,10 @@ async def compare(
                 runs = []
                 for failed in (False, True):
                     keys = [f"t{senders}{failed:d}-{number}" for number in range(entities)]
-                    await _insert(url, [*_tells(keys, senders, hosted=hosted, failed=failed)])
-                    while not (failed or await store.keys("Log", after=keys[0][:4], limit=1)):  # noqa: ASYNC110 - the next rescan finds them
-                        await asyncio.sleep(0.02)
+                    due_s = time.time() + (0 if failed else FOUND_S)
+                    tells = _tells(keys, senders, int(due_s * 1000), hosted=hosted, failed=failed)
+                    await _insert(url, [*tells])
+                    await asyncio.sleep(due_s - time.time())
                     runs.append(await _drain(client, store, used_s, repair if failed else None))
                     await _check(store, keys, senders)
                 found[senders] = (runs[0], runs[1])
@@ -108,8 +111,9 @@ async def _opened(url: str) -> AsyncIterator[Store]:
         await store.close()
 
 
-def _tells(keys: list[str], senders: int, *, hosted: bool, failed: bool) -> Iterator[Due]:
-    now_ms = int(time.time() * 1000)
+def _tells(
+    keys: list[str], senders: int, now_ms: int, *, hosted: bool, failed: bool
+) -> Iterator[Due]:
     for sequence, (key, sender) in enumerate(product(keys, range(senders))):
         for number in range(TELLS_PER_ENTITY // senders):
             args = [Raw(pack(to_json(x) if hosted else x)) for x in (str(sender), number, "")]
@@ -122,7 +126,8 @@ def _tells(keys: list[str], senders: int, *, hosted: bool, failed: bool) -> Iter
             name = (
                 f"~~{hash((key, sequence)) % (1 << 64):016x}{1:010x}{number + 1:012x}{number:012x}"
             )
-            yield due_row(("Log", key, name), at_ms, pack(plan), PARTITIONS)
+            row = due_row(("Log", key, name), at_ms, pack(plan), PARTITIONS)
+            yield row._replace(at_ms=at_ms)  # `due_row` would not leave it parked
 
 
 async def _insert(url: str, rows: list[Due]) -> None:

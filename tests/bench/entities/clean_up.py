@@ -1,7 +1,8 @@
 """Counts the rows of each statement that expires, erases or cancels, among many call ids.
 
-Some of the ids expire, as many are erased, and as many tells are cancelled. A snapshot stays open,
-as during a backup, so that every deleted row can be read again. It needs PostgreSQL 15.
+Some of the ids expire, and as many are erased. As many tells are cancelled, and erased up to the
+limit of one erasure. A snapshot stays open, as during a backup, so that every deleted row can be
+read again. It needs PostgreSQL 15.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from unittest.mock import patch
 import asyncpg
 
 from parti import RetryAfter
-from parti.entities._limits import RECEIPT_MS_MIN
+from parti.entities._limits import ERASED_DUE_MAX, RECEIPT_MS_MIN
 from parti.entities._runtime.chosen_ids import owner_id
 from parti.entities.stores._postgres_session import Session
 from parti.entities.testing import Sandbox
@@ -43,10 +44,13 @@ ALTER TABLE parti_call ADD PRIMARY KEY (id); CREATE INDEX parti_call_time ON par
 _TELLS: Final = """INSERT INTO parti_due
 SELECT kind, key, left(name, 28) || lpad(to_hex(1000000 + n), 12, '0')
     || lpad(to_hex(999999 + n), 12, '0'), at_ms, call, bucket, hash_high, hash_low
-FROM parti_due, generate_series(3, $1::int) AS n WHERE at_ms = 1"""
+FROM parti_due, generate_series(3, $1::int) AS n WHERE at_ms = 1 AND key = $2"""
 _COUNTS: Final = """SELECT sum(seq_tup_read)::bigint + (SELECT sum(idx_tup_read)::bigint
     FROM pg_stat_user_indexes WHERE schemaname = $1),
-    sum(n_tup_ins + n_tup_upd + n_tup_del)::bigint FROM pg_stat_user_tables WHERE schemaname = $1"""
+    sum(n_tup_ins + n_tup_upd + n_tup_del)::bigint,
+    sum(heap_blks_hit + heap_blks_read + idx_blks_hit + idx_blks_read)::bigint,
+    sum(heap_blks_read + idx_blks_read)::bigint
+FROM pg_stat_user_tables t JOIN pg_statio_user_tables USING (relid) WHERE t.schemaname = $1"""
 _FLUSH: Final = "SELECT pg_stat_force_next_flush()"
 
 
@@ -58,7 +62,19 @@ class Usage:
     most_written: int = 0
     read: int = 0
     written: int = 0
+    blocks: int = 0
+    missed: int = 0  # blocks that were not in the server's buffers
     cpu_s: float = 0
+
+    def per_row(self) -> str:
+        """Describe the cost of one written row."""
+        read, blocks, missed, cpu_us = (
+            x / self.written for x in (self.read, self.blocks, self.missed, self.cpu_s * 1e6)
+        )
+        return (
+            f"{read:.1f} reads, {blocks:.1f} blocks, {missed:.2f} of them outside the buffers, and "
+            f"{cpu_us:.1f} µs of CPU"
+        )
 
 
 async def small_and_large(postgres: Postgres, ids: int) -> str:
@@ -66,10 +82,9 @@ async def small_and_large(postgres: Postgres, ids: int) -> str:
     logging.getLogger("parti.entities").setLevel(logging.ERROR)  # each batch has an audit line
     small, large = await measure(postgres, ids // 10), await measure(postgres, ids)
     return "\n".join(
-        f"{task} of {ids // SHARE:,} among {ids:,} ids: a statement reads at most {x.most_read:,} "
-        f"rows and writes {x.most_written:,}; a row takes {x.read / x.written:.1f} reads and "
-        f"{x.cpu_s / x.written * 1e6:.1f} µs of CPU in PostgreSQL, against "
-        f"{y.read / y.written:.1f} and {y.cpu_s / y.written * 1e6:.1f} µs with a tenth of both"
+        f"{task}, {x.written:,} rows among {ids:,} ids: a statement reads at most {x.most_read:,} "
+        f"rows and writes {x.most_written:,}; a row takes {x.per_row()} in PostgreSQL, against "
+        f"{y.per_row()} with a tenth of both"
         for (task, x), y in zip(large.items(), small.values(), strict=True)
     )
 
@@ -93,13 +108,15 @@ async def measure(postgres: Postgres, ids: int, share: int = SHARE) -> dict[str,
 
 async def _fill(box: Sandbox, link: asyncpg.Connection, ids: int, share: int) -> None:
     with patch.dict(FAULTS, {"0": RetryAfter(DAY_MS)}):
-        await box.entity(Post, "a").send("late", "0", "1")
+        for key in ("late", "gone"):
+            await box.entity(Post, "a").send(key, "0", "1")
         await box.advance()
     await box.worker.stop()
     owner, from_ms = owner_id(("Post", "busy")).hex(), round(box._now_s * 1000)
     sizes = {"count": ids, "share": share, "step": share - 1}
     await link.execute(_IDS.format(**sizes, owner=owner, from_ms=from_ms, day_ms=DAY_MS))
-    await link.execute(_TELLS, ids // share)
+    await link.execute(_TELLS, ids // share, "late")
+    await link.execute(_TELLS, min(ids // share, ERASED_DUE_MAX), "gone")
     for statement in ("VACUUM ANALYZE", "CHECKPOINT", _FLUSH):
         await link.execute(statement)
     await box.restart()
@@ -110,6 +127,7 @@ async def _run_tasks(box: Sandbox, meter: _Meter, count: int, span_ms: int) -> d
     for task, command in {
         "clean-up": (),
         "erasure": ("delete", "Post", "busy", "--erase"),
+        "erasure of tells": ("delete", "Post", "gone", "--erase"),
         "cancellation": ("cancel-tells", "Post", "late"),
     }.items():
         usage = found[task] = meter.usage = Usage()
@@ -121,7 +139,7 @@ async def _run_tasks(box: Sandbox, meter: _Meter, count: int, span_ms: int) -> d
         written = -1
         while written < (written := usage.written):
             await box.advance()
-        assert usage.written >= count
+        assert usage.written >= (min(count, ERASED_DUE_MAX) if "gone" in command else count)
     return found
 
 
@@ -141,7 +159,9 @@ class _Meter:
                 rows = await fetch(session, text, values, **more)
                 usage = self.usage
                 usage.cpu_s += cpu_s([session.process_id]) - before_s
-                read, written = map(operator.sub, await self._counts(session), before)
+                after = await self._counts(session)
+                read, written, blocks, missed = map(operator.sub, after, before)
+                usage.blocks, usage.missed = usage.blocks + blocks, usage.missed + missed
                 usage.most_read, usage.read = max(usage.most_read, read), usage.read + read
                 usage.most_written = max(usage.most_written, written)
                 usage.written += written

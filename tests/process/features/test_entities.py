@@ -67,8 +67,10 @@ async def test_one_command_runs_all_failing_tells_once_and_in_order(
 async def test_no_statement_passes_the_rows_that_earlier_batches_have_deleted(
     postgres: Postgres,
 ) -> None:
-    for task, usage in (await clean_up.measure(postgres, 60_000, share=5)).items():
-        assert max(usage.most_read, usage.most_written) < 10_000, task
+    for task, usage in (await clean_up.measure(postgres, 72_000, share=3)).items():
+        # One commit takes up to eight batches of an erasure's tells.
+        limit = 20_000 if task == "erasure of tells" else 10_000
+        assert max(usage.most_read, usage.most_written) < limit, task
 
 
 @pytest.mark.long
