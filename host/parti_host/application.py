@@ -101,8 +101,10 @@ class Application:
         An application that refuses connections gets `grace_s` to restart.
         """
         failures, refusing_since_s, running = 0, math.inf, set[Request]()
+        has_ended = False
         while not self._closed:
-            await self._until_next_probe(may_have_ended=refusing_since_s == math.inf)
+            await self._until_next_probe(awaits_end=not has_ended)
+            has_ended = False
             if not failures:
                 since_s = self._loop.time()
             try:
@@ -110,7 +112,8 @@ class Application:
             except (ConnectionError, FileNotFoundError) as error:
                 self._doubt()
                 refusing_since_s = min(refusing_since_s, self._loop.time())
-                default_s = 0 if self._has_ended(error) else limits.RESTART_S
+                has_ended = self._has_ended(error)
+                default_s = 0 if has_ended else limits.RESTART_S
                 if self._loop.time() - refusing_since_s >= (grace_s() or default_s):
                     self._give_up(f"the application does not accept connections: {error}")
             except (OSError, ValueError) as error:
@@ -129,8 +132,8 @@ class Application:
                 self._probed(manifest)
         return self._closed
 
-    def _has_ended(self, error: OSError) -> bool:
-        """Return whether a failed probe proves that the process has ended.
+    def _has_ended(self, error: OSError | None) -> bool:
+        """Return whether the error of a new connection proves that the process has ended.
 
         A reset does not. Neither does a refusal while jobs run, because a server that shuts down
         closes its listener first, and then finishes its requests.
@@ -322,13 +325,12 @@ class Application:
         self._in_doubt.set()
         self._pool.close_idle()
 
-    async def _until_next_probe(self, *, may_have_ended: bool) -> None:
+    async def _until_next_probe(self, *, awaits_end: bool) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limits.PROBE_EVERY_S):
                 await self._in_doubt.wait()
-                # An exiting process may still answer at first, so only a refusal skips the pause.
-                if not (may_have_ended and await self._refuses_connections()):
-                    await asyncio.sleep(limits.RETRY_S)
+                async with asyncio.timeout(limits.RETRY_S):  # an exiting process may still answer
+                    await (self._until_ended() if awaits_end else asyncio.Event().wait())
         self._in_doubt.clear()
         self._pool.expire(self._now_ms())
         for request in [request for request in self._requests if not request.jobs]:
@@ -336,8 +338,13 @@ class Application:
                 self._hang_up(request)
             request.overdue = True
 
-    async def _refuses_connections(self) -> bool:
-        return isinstance((await fetch(self._endpoint, b"", limits.RETRY_S)).error, NOT_LISTENING)
+    async def _until_ended(self) -> None:
+        """Return when the process has ended. A killed one closes its sockets one after another."""
+        while not self._has_ended(await self._error_of_connecting()):  # noqa: ASYNC110 - no event
+            await asyncio.sleep(limits.END_POLL_S)
+
+    async def _error_of_connecting(self) -> OSError | None:
+        return (await fetch(self._endpoint, b"", limits.PROBE_TIMEOUT_S)).error
 
     def _probed(self, manifest: Manifest) -> None:
         if manifest != self.manifest:

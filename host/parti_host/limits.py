@@ -33,6 +33,7 @@ PROBE_EVERY_S: Final = 2.0
 PROBE_TIMEOUT_S: Final = 3.0
 PROBE_FAILURES_MAX: Final = 3
 RETRY_S: Final = 0.05  # between probes while the application is in doubt
+END_POLL_S: Final = 0.01  # meanwhile, between connections that only test whether it listens
 # Without a grace period, calls wait this long for an application that resets connections. So they
 # do for one that refuses them while it still runs jobs, or if the cluster cannot confine a
 # partition that kills it.

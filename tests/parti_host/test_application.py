@@ -52,7 +52,7 @@ def test_a_call_of_an_application_that_has_ended_waits_only_for_the_grace(tmp_pa
     assert 0 <= run_virtual(watch()) - 1000 * grace_s <= 1000 * grace_s * limits.RETRY_S
 
 
-@pytest.mark.parametrize("runs_s", [3, 20])
+@pytest.mark.parametrize("runs_s", [0.015, 3, 20])
 def test_an_application_that_has_closed_its_listener_may_finish_its_turns(tmp_path, runs_s):
     async def serve(reader, writer):
         await reader.readuntil(b"}\n")
@@ -76,4 +76,5 @@ def test_an_application_that_has_closed_its_listener_may_finish_its_turns(tmp_pa
     has_begun = asyncio.Event()
     waited_s, abandoned = run_virtual(watch())
     assert abandoned == [runs_s > limits.RESTART_S, True]
-    assert waited_s == pytest.approx(min(runs_s, limits.RESTART_S), abs=2 * limits.RETRY_S)
+    late_s_max = limits.END_POLL_S if runs_s < limits.RESTART_S else 2 * limits.RETRY_S
+    assert 0 <= round(waited_s - min(runs_s, limits.RESTART_S), 3) <= late_s_max
