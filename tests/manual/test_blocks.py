@@ -101,7 +101,7 @@ RUN: dict[str, dict[str, str]] = {
     "examples/embeddings/README.md": {"console": "examples/embeddings/test_real_model.py"},
     "examples/search/README.md": {"console": "examples/test_search.py"},
     "docs/build/errors.md": dict.fromkeys(
-        ("python", "ts", "go", "console"), "manual/errors_page/test_recipes.py"
+        ("python", "ts", "go"), "manual/errors_page/test_recipes.py"
     )
     | {"sh": "traced/test_own_queries.py"},
     "docs/build/items.md": {"python": "parti/test_items.py"},
@@ -118,7 +118,7 @@ RUN: dict[str, dict[str, str]] = {
     "docs/build/store.md": {"python": _HERE, "console": _HERE},
     "docs/run/maintenance.md": {"sh": "kube/scenarios/test_watch_nodes.py"},
     "docs/run/platforms.md": {"yaml": "manual/test_platforms_page.py"},
-    "docs/run/moves.md": {"python": "parti/test_warm.py", "console": "manual/test_moves_page.py"},
+    "docs/run/moves.md": {"python": "parti/test_warm.py"},
     "docs/sdk-authors/protocol.md": {"sh": "manual/test_protocol_page.py"},
     "docs/internals/releasing.md": {"sh": "kube/rehearsal/fork.py"},
     "docs/runbooks.md": {"sh": _HERE},

@@ -10,14 +10,12 @@ import pytest
 
 from parti.entities.testing import Sandbox
 from parti_cli.dev.cluster import DevCluster
-from tests.kube.scenarios.console import commands, difference
 from tests.manual.page_modules import module
 from tests.manual.pages import DOCS, blocks, written
-from tests.manual.terminal import type_in
+from tests.manual.terminal import follow, type_in
 from tests.parti.entities.table_helpers import command
 from tests.parti.entities.tapped import select
 from tests.support.postgres import running_postgres
-from tests.support.waiting import wait_until
 
 PAGE = DOCS / "build/entities/together.md"
 FILES = {code.split()[1]: code for code in blocks(PAGE, "python")}
@@ -44,17 +42,8 @@ def save_files(folder):
 @pytest.mark.process
 @pytest.mark.timeout(300)
 def test_the_commands_print_what_is_shown(tmp_path):
-    save_files(tmp_path)
     with DevCluster(tmp_path / ".parti" / "dev"):  # stops the cluster if a step fails
-        for pasted in commands(written(PAGE)):
-
-            def differs(pasted=pasted):
-                return difference(pasted, type_in(tmp_path, pasted.command))
-
-            if pasted.command.endswith(" balance"):  # the page says that it needs a moment
-                wait_until(lambda: not differs(), f"the output of {pasted.command}")
-            else:
-                assert not differs()
+        follow(PAGE, tmp_path)
 
 
 @pytest.mark.slow

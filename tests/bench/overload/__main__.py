@@ -21,9 +21,7 @@ KINDS = all_kinds()
 @click.option("--jobs", default=6, help="How many clusters run side by side.")
 @click.option("--release", type=click.Choice(list(RUNNABLE)), help="Run its sidecars and workers.")
 @click.option("--brief", is_flag=True, help="Run the short forms that the tests use.")
-@click.option(
-    "--draw", is_flag=True, help="Only measure and draw the plot of docs/run/overload.md."
-)
+@click.option("--draw", is_flag=True, help="Only measure and draw the plot in shared-budgets.md.")
 def main(names, *, only, jobs, release, brief, draw) -> None:
     """Run each kind of worker through its situations; exit with 1 if one misses its target."""
     if draw:

@@ -97,6 +97,7 @@ def test_the_session_of_the_example_prints_what_it_shows(tmp_path):
 
 
 def test_the_sessions_of_the_page_print_what_they_show(tmp_path):
+    (tmp_path / "batcher.py").write_text((ROOT / "examples/embeddings/batcher.py").read_text())
     with DevCluster(tmp_path / ".parti" / "dev"):
         for page in PAGES:
             follow(page, tmp_path)

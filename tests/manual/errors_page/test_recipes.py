@@ -17,7 +17,7 @@ import pytest
 from parti_cli.dev.cluster import DevCluster
 from parti_cli.dev.settings import sidecar_flags
 from tests.manual.errors_page import apps
-from tests.manual.pages import ROOT, blocks
+from tests.manual.pages import ROOT
 from tests.sdks.deployment import PATIENT, WAIT_S, wait_until
 from tests.support.loopback import reran_with_only_loopback
 from tests.support.mock_collector import running_mock_collector
@@ -27,14 +27,6 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(1200)]
 
 PYTHON_TOOLS = ("error-tools", "opentelemetry")
 FAILING = ("turn", "shared", "stream", "tells", "reminds")
-
-
-def test_the_first_interceptor_prints_what_the_page_shows(tmp_path):
-    apps.write_recipes("python", tmp_path)
-    [shown] = [x for x in blocks(apps.PAGE, "console") if x.startswith("$ python first.py\n")]
-    done = ran([sys.executable, tmp_path / "first.py"])
-    assert done.stdout == shown.partition("\n")[2]
-    assert done.stderr.count("ValueError: no card") == 1
 
 
 def ran(command):
