@@ -3,7 +3,7 @@
  * map, which neither a schema nor a default describes.
  *
  * Types do not exist at run time, and an item may lack a field on purpose, as a variant of a union
- * does. So a release declares the property names that its methods spell, and the host refuses the
+ * does. So a release declares the property names that its code spells, and the host refuses the
  * loss of a field that only another release declares. A single release is never refused.
  */
 
@@ -13,22 +13,6 @@ import { isPlainObject } from "./values.js";
 
 type Fields = Record<string, unknown>;
 type Found = (item: Fields, place: string | undefined) => void;
-
-const NAME = String.raw`[\p{ID_Start}$_][\p{ID_Continue}$]*`;
-const PROPERTY = new RegExp(
-  [
-    String.raw`(?<!\.)\.(${NAME})(?![\p{ID_Continue}$(])`, // item.name
-    String.raw`[{,/\n]\s*(${NAME})(?=\s*[:,}=])`, // { name: 1 }, { name } and { name = 1 }
-    String.raw`["']([^"'\s]+)["'](?=\s*[:\]])`, // { "name": 1 } and item["name"]
-  ].join("|"),
-  "gu",
-);
-
-/** Returns the property names in the source of functions. */
-export function spelledNames(functions: readonly object[]): string[] {
-  const source = functions.map((each) => Function.prototype.toString.call(each)).join("\n");
-  return [...source.matchAll(PROPERTY)].map(([, a, b, c]) => String(a ?? b ?? c));
-}
 
 /** The items that a turn has been given. */
 export class Items {

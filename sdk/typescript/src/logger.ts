@@ -35,6 +35,11 @@ export class Logger {
 
   constructor(private readonly sink?: LogSink) {}
 
+  /** Logs a warning about the program itself. */
+  warn(text: string): void {
+    write(this.sink, "warn", "parti: %s", text);
+  }
+
   /** Logs what happened to a call, at most once in `LOG_EVERY_MS` per method, event and origin. */
   call(line: Line, event: string, ...details: unknown[]): void {
     const topic = `${line.kind}.${line.method} ${event}`;

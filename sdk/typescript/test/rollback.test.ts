@@ -5,7 +5,9 @@ import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { z } from "zod";
 import { entity, type Kind, resumable } from "../src/index.js";
+import { HELPER_NAMES_MAX, HELPERS_MAX } from "../src/spelled.js";
 import { Sandbox } from "../src/testing.js";
+import * as notes from "./notes.js";
 import { captureLog } from "./support.js";
 
 type Fields = Record<string, unknown>;
@@ -140,8 +142,11 @@ const writeNotes: Edit = ({ state }) => {
   const item = (id: string) => ({ id, n: 1, note: id, at: { x: 1, note: id } });
   Object.assign(state, { list: ["a", "b"].map(item), byId: { a: item("a") }, last: item("c") });
 };
-/** Its source is no part of a method, so it stands for a caller too. */
-const unspelled: Edit = (c) => writeNotes(c);
+const throughHelper: Edit = (c) => writeNotes(c);
+/** Only data names the field, as if a caller had sent it. */
+const GIVEN = { state: structuredClone(CART) };
+writeNotes(GIVEN);
+const unspelled: Edit = (c) => Object.assign(c.state, structuredClone(GIVEN.state));
 
 /** Returns whether an edit waits after another release has run. */
 async function editWaits(newer: Kind, edit: Edit): Promise<boolean> {
@@ -192,8 +197,12 @@ const ITEMS: [name: string, edit: Edit, waits: boolean][] = [
 
 for (const [name, edit, expected] of ITEMS) {
   test(`without a schema, older code that ${name} waits: ${expected}`, async () => {
-    const spelling = entity("Cart", { state: CART, turns: { run: writeNotes } });
-    assert.equal(await editWaits(spelling, edit), expected);
+    for (const run of [writeNotes, throughHelper]) {
+      assert.equal(
+        await editWaits(entity("Cart", { state: CART, turns: { run } }), edit),
+        expected,
+      );
+    }
     const silent = entity("Cart", { state: CART, turns: { run: unspelled } });
     assert.equal(await editWaits(silent, edit), false); // an optional field of both releases
   });
@@ -216,6 +225,60 @@ test("a release declares the field of an item in each way to spell it", async ()
   const turns = { run: unspelled, add: (_: unknown, x: unknown) => x };
   const args = { add: [z.object({ note: z.string() })] as [z.ZodType] };
   assert.ok(await editWaits(entity("Cart", { state: CART, turns, args }), rebuild));
+});
+
+const declaring = (other: (c: unknown, x: Item) => unknown) =>
+  entity("Cart", { state: CART, turns: { run: unspelled, other } });
+
+test("a release declares what its helpers spell, however it reaches them", async () => {
+  const { noteOf, Reader, reader, NOTED } = notes;
+  const exported = Object.defineProperty({}, "noteOf", { get: () => noteOf }) as typeof notes;
+  const again = (x: Item, depth: number): unknown => (depth ? again(x, depth - 1) : noteOf(x));
+  const kinds = [
+    declaring((_, x) => notes.noteOf(x)),
+    declaring((_, x) => exported.noteOf(x)),
+    declaring((_, x) => again(x, 2)),
+    declaring((_, x) => new Reader().read(x)),
+    declaring((_, x) => reader.read(x)),
+    declaring((_, x) => NOTED.parse(x)),
+    declaring((_, x) => below(x)),
+  ];
+  const below = (x: Item) => x.note;
+  for (const [index, kind] of kinds.entries())
+    assert.ok(await editWaits(kind, rebuild), `${index}`);
+});
+
+test("a release declares neither unused functions, nor packages, nor data", () => {
+  const secrets = { token1: "alice" };
+  const kind = declaring((_, x) => [notes.idOf(x), z.config(), secrets]);
+  new Sandbox(kind);
+  const names = kind.code?.shape.places.get("**")?.keys();
+  assert.deepEqual([...(names ?? [])], ["id", "state"]);
+});
+
+test("code replaces a field that its own helper names, in each release", async () => {
+  const strip: Edit = (c) => (c.state.list.map(notes.noteOf), rebuild(c));
+  for (const run of [writeNotes, throughHelper, unspelled]) {
+    assert.equal(await editWaits(entity("Cart", { state: CART, turns: { run } }), strip), false);
+  }
+});
+
+test("helpers beyond the limits are reported", (t) => {
+  const lines = captureLog(t);
+  const chain = (left: number): (() => unknown) => {
+    const next = left ? chain(left - 1) : undefined;
+    return () => next;
+  };
+  const fields = Array.from(
+    { length: HELPER_NAMES_MAX + 1 },
+    (_, n) => [`f${n}`, z.null()] as const,
+  );
+  const wide = z.object(Object.fromEntries(fields));
+  const kinds = [chain(HELPERS_MAX), chain(HELPERS_MAX + 1), () => wide].map(declaring);
+  assert.deepEqual(
+    kinds.map((kind) => (new Sandbox(kind), lines.splice(0).length)),
+    [0, 1, 1],
+  );
 });
 
 test("a newer release's schema tells older code without one whether a field is set", async () => {
