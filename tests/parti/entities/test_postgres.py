@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import re
 import shutil
 import ssl
@@ -10,6 +11,7 @@ import subprocess
 from contextlib import asynccontextmanager
 from importlib import resources
 
+import asyncpg
 import pytest
 
 from parti.entities.stores import Fence, Saved, Window, Write, store_at
@@ -24,6 +26,9 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.process, pytest.mark.external]
 FENCE = Fence(1, 0, 1, 10)
 WRITE = Write(FENCE, {("K", "a"): Saved(1, b"data")})
+LARGE = b"a large state" * 9_000
+TOKENS = itertools.count(100, 2)
+SET_METHOD = "ALTER TABLE parti_entity ALTER data SET COMPRESSION"
 SESSION_STATE = """SELECT pg_backend_pid(), (SELECT count(*) FROM pg_prepared_statements),
     (SELECT string_agg(name, ',') FROM pg_settings
         WHERE source = 'session' AND setting <> reset_val AND name <> 'application_name')"""
@@ -32,6 +37,15 @@ SESSION_STATE = """SELECT pg_backend_pid(), (SELECT count(*) FROM pg_prepared_st
 async def owner_of(url, cluster="c"):
     async with opened(url) as store:
         return (await store.take(cluster, [FENCE])).cluster_id
+
+
+@asynccontextmanager
+async def connected(url):
+    connection = await asyncpg.connect(url)
+    try:
+        yield connection
+    finally:
+        await connection.close()
 
 
 @asynccontextmanager
@@ -182,6 +196,56 @@ async def test_replacing_older_routines_changes_no_row(postgres):
     await execute(url, "DELETE FROM parti_database")
     await owner_of(url)
     assert postgres.sql(f"SELECT count(*) FROM {url.rpartition('=')[2]}.parti_database") == "0"
+
+
+def method_of_a_large_state(postgres, url):
+    table = f"{url.rpartition('=')[2]}.parti_entity"
+    return postgres.sql(f"SELECT pg_column_compression(data) FROM {table}")
+
+
+async def save_a_large_state(store):
+    fence = Fence(1, 0, 1, next(TOKENS))
+    await store.take("c", [fence])
+    assert await store.commit([Write(fence, {("K", "a"): Saved(1, LARGE)})]) == {fence.token}
+    assert (await store.load([("K", "a")]))["K", "a"].data == LARGE
+
+
+@pytest.mark.parametrize(
+    ("before", "expected"), [(None, "lz4"), ("DEFAULT", "lz4"), ("pglz", "pglz")]
+)
+async def test_large_states_get_lz4_unless_a_method_was_chosen(postgres, before, expected):
+    url = postgres.fresh_url()
+    if before:
+        await owner_of(url)
+        await execute(url, f"{SET_METHOD} {before}")
+    async with opened(url) as store:
+        await save_a_large_state(store)
+    assert method_of_a_large_state(postgres, url) == expected
+
+
+@pytest.mark.parametrize("obstacle", ["lock", "right"])
+async def test_a_store_that_cannot_choose_lz4_says_so_once_and_serves(postgres, obstacle, caplog):
+    url = own = postgres.fresh_url()
+    schema = url.rpartition("=")[2]
+    await owner_of(url)
+    await execute(url, f"{SET_METHOD} DEFAULT")
+    if obstacle == "right":
+        own = url.replace("parti@", "guest@")
+        postgres.sql(f"CREATE ROLE guest LOGIN; GRANT USAGE ON SCHEMA {schema} TO guest")
+        postgres.sql(f"GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO guest")
+    caplog.set_level("INFO", "parti.entities")
+    async with connected(url) as reader, opened(own) as store, asyncio.timeout(4):
+        if obstacle == "lock":
+            await reader.execute("BEGIN; SELECT FROM parti_entity")
+        await save_a_large_state(store)
+        second = await store._open_session()
+        await second.connection.close()
+    assert caplog.text.count(f"ALTER TABLE {schema}.parti_entity") == 1
+    assert method_of_a_large_state(postgres, url) == "pglz"
+    async with opened(url) as store:
+        assert (await store.load([("K", "a")]))["K", "a"].data == LARGE
+        await save_a_large_state(store)
+    assert method_of_a_large_state(postgres, url) == "lz4"
 
 
 async def test_tls_urls_of_providers_connect_and_the_system_roots_are_checked(monkeypatch):
