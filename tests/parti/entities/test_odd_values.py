@@ -19,7 +19,15 @@ from pydantic_core import core_schema
 import parti
 from parti.entities._model import state
 from parti.entities._model.kinds import kind_for
-from parti.entities._model.values import conform, copies, decoding, exact, ordinary, records
+from parti.entities._model.values import (
+    compare,
+    conform,
+    copies,
+    decoding,
+    exact,
+    ordinary,
+    records,
+)
 from parti.entities._model.values.kept import KEPT
 from tests.parti.entities import generated_models
 from tests.parti.entities.generated import ZONES, described
@@ -55,7 +63,7 @@ def test_turns_save_the_same_bytes_without_kept_copies_and_bulk_checks(seed, mon
     quick = [history.outcomes(TURNS) for history in histories]
     for name in ("STATE_BYTES_MIN", "MODEL_BYTES_MIN"):
         monkeypatch.setattr(copies, name, 1 << 30)
-    monkeypatch.setattr(conform, "_BULK_ITEMS_MIN", 1 << 30)
+    monkeypatch.setattr(compare, "COLUMN_ITEMS_MIN", 1 << 30)
     monkeypatch.setattr(ordinary, "_UNTYPED_DEPTH_MAX", 1)
     for history, found in zip(histories, quick, strict=True):
         for turn, plain in enumerate(history.outcomes(TURNS)):

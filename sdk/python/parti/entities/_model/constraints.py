@@ -7,8 +7,10 @@ The fields of a pydantic dataclass are *validated*: pydantic has converted them 
 the record. Only their checks are repeated here, because a turn may assign to them afterwards.
 """
 
+import contextlib
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain, repeat, zip_longest
 from types import UnionType
 from typing import (
     Annotated,
@@ -24,9 +26,9 @@ from typing import (
 
 import msgspec
 
-from parti.entities._model.values import records
+from parti.entities._model.values import compare, records
 from parti.entities._model.values.annotations import target
-from parti.entities._model.values.compare import CONTAINERS
+from parti.entities._model.values.compare import CONTAINERS, Column, by_class, has_repeats
 from parti.entities._model.values.decoding import Reader
 from parti.entities._model.values.exact import descendants
 from parti.entities._model.values.hints import (
@@ -52,6 +54,7 @@ _UNCHECKED_MARKERS: Final = ("Email", "Past", "Future")
 _INPUT_VALIDATORS: Final = ("BeforeValidator", "PlainValidator", "WrapValidator")
 
 _is_record: Final = per_class(records.is_record)
+_flat: Final = chain.from_iterable
 
 Rule = Callable[[Any], str]  # returns why it rejects a value, or ""
 
@@ -142,6 +145,10 @@ class Constraints:
             yield from found[0] if found and all(found) else ()
         elif isinstance(origin or hint, type):
             validated = _validates(type(value), outer=validated)
+            if isinstance(value, CONTAINERS) and len(value) >= compare.COLUMN_ITEMS_MIN:
+                with contextlib.suppress(Exception):  # the loop below raises a validator's error
+                    if self._have_valid_parts([value], hint, 0, validated=validated):
+                        return
             for part, inner, where in self._parts(value, hint, place):
                 yield from self._violations(part, inner, where, validated=validated)
         elif id(hint) in self._targets:
@@ -149,8 +156,7 @@ class Constraints:
 
     def _parts(self, value: Any, hint: Any, place: str) -> Iterator[tuple[Any, Any, str]]:
         cls = get_origin(hint) or hint
-        is_subclass = type(value) is not cls and type(value) in self._fields
-        if fields := self._fields.get(type(value) if is_subclass else _key(hint)):
+        if fields := self._fields_of(type(value), hint):
             for name, inner in fields.items():
                 part = value.get(name) if isinstance(value, dict) else getattr(value, name, None)
                 yield part, inner, f" in {cls.__name__}.{name}"
@@ -160,6 +166,54 @@ class Constraints:
                 yield from ((key, key_hint, place), (item, item_hint, place))
         elif isinstance(value, CONTAINERS) and get_args(hint):
             yield from ((*x, place) for x in zip(value, item_hints(options(hint)[0]), strict=False))
+
+    def _fields_of(self, cls: type, hint: Any) -> dict[str, Any] | None:
+        is_subclass = cls is not (get_origin(hint) or hint) and cls in self._fields
+        return self._fields.get(cls if is_subclass else _key(hint))
+
+    def _are_valid(self, alike: Column, hint: Any, depth: int, *, validated: bool) -> bool:
+        """Return whether values of one class certainly have no violation.
+
+        It follows the steps of `_violations` for a whole column, which is many times faster.
+        """
+        if alike[0] is None:
+            return True
+        rule = self._rules.get((id(hint), validated))
+        if depth > compare.COLUMN_DEPTH_MAX or (rule and any(map(rule, alike))):
+            return False
+        origin, inner = get_origin(hint), get_args(hint)[:1]
+        if origin in (Union, UnionType):
+            inner = tuple(x for x in get_args(hint) if _may_be(alike[0], x))
+        elif origin not in (Annotated, Required, NotRequired):
+            if isinstance(origin or hint, type):
+                validated = _validates(type(alike[0]), outer=validated)
+                return self._have_valid_parts(alike, hint, depth + 1, validated=validated)
+            inner = (self._targets[id(hint)],) if id(hint) in self._targets else ()
+        return all(self._are_valid(alike, x, depth, validated=validated) for x in inner)
+
+    def _have_valid_parts(self, alike: Column, hint: Any, depth: int, *, validated: bool) -> bool:
+        if isinstance(alike[0], (*CONTAINERS, Mapping)) and has_repeats(alike):
+            return False
+        return all(
+            self._are_valid(some, inner, depth, validated=validated)
+            for column, inner in self._columns(alike, hint)
+            for some in by_class(column)
+        )
+
+    def _columns(self, alike: Column, hint: Any) -> Iterable[tuple[Column, Any]]:
+        """Return the `_parts` of values of one class, in columns that each have one annotation."""
+        cls: Any = type(alike[0])
+        if fields := self._fields_of(cls, hint):
+            read = cls.get if issubclass(cls, dict) else getattr
+            return [([*map(read, alike, repeat(x), repeat(None))], y) for x, y in fields.items()]
+        if not (get_args(hint) and isinstance(alike[0], (*CONTAINERS, Mapping))):
+            return ()
+        if issubclass(cls, Mapping):
+            key_hint, item_hint, _ = entry_hints(options(hint)[0])
+            return ([*_flat(alike)], key_hint), ([*_flat(map(cls.values, alike))], item_hint)
+        if isinstance(hints := item_hints(options(hint)[0]), repeat):
+            return [([*_flat(alike)], next(hints))]
+        return zip(map(list, zip_longest(*alike)), hints, strict=False)
 
 
 def _key(hint: Any) -> Any:

@@ -7,14 +7,15 @@ caller sends the names of the attributes that have their defaults throughout the
 import dataclasses
 import inspect
 from collections.abc import Iterator
+from itertools import repeat
 from typing import Any
 
 import msgspec
 from msgspec import Raw
 
-from parti.entities._model.values import records
+from parti.entities._model.values import compare, records
 from parti.entities._model.values.codec import Codec
-from parti.entities._model.values.compare import same
+from parti.entities._model.values.compare import Column, by_class, same
 from parti.entities._model.values.hints import per_class
 from parti.entities._model.values.located import in_plain, objects_in
 from parti.entities._model.values.owners import undeclared
@@ -31,14 +32,21 @@ def unset_names(value: Any) -> set[str]:
     """Return the keys of the fields that have their constant default throughout a value."""
     unset: set[str] = set()
     given: set[Any] = set()
-    for one in objects_in(value):
-        if isinstance(one, dict):
-            given.update(one)
+    for alike in by_class([*objects_in(value)]):
+        if isinstance(alike[0], dict):
+            given.update(*alike)
             continue
-        for name, key, default in constant_defaults(type(one)):
-            is_default = default is not records.MISSING and same(getattr(one, name, None), default)
+        for name, key, default in constant_defaults(type(alike[0])):
+            is_default = default is not records.MISSING and _all_have(alike, name, default)
             (unset if is_default else given).add(key)
     return unset - given
+
+
+def _all_have(alike: Column, name: str, default: Any) -> bool:
+    column = [*map(getattr, alike, repeat(name), repeat(None))]
+    if len(column) >= compare.COLUMN_ITEMS_MIN and same(column, [default] * len(column)):
+        return True
+    return all(map(same, column, repeat(default)))
 
 
 def refuse_dropped(

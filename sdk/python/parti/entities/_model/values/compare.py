@@ -34,6 +34,8 @@ DICTS: Final[tuple[type[dict[Any, Any]], ...]] = (dict, *FROZEN_DICTS)
 CONTAINERS: Final[tuple[type[Any], ...]] = (*DICTS, list, tuple, set, frozenset, deque)
 
 Column = list[Any]
+COLUMN_ITEMS_MIN: Final = 16  # a shorter container is quicker to walk item by item
+COLUMN_DEPTH_MAX: Final = 8  # deeper parts are walked item by item, which needs less stack
 _CLOCK: Final = attrgetter("tzinfo", "fold")
 _TEXT_LIKE: Final = (str, bytes, bytearray, memoryview, range, UserString)
 _flat: Final = chain.from_iterable
@@ -172,6 +174,22 @@ class Comparison:
 def same(value: object, copy: object, *, fields_set: bool = False) -> bool:
     """Return whether two values have the same types and content at every depth."""
     return Comparison(fields_set=fields_set).same([value], [copy])
+
+
+def by_class(column: Column) -> list[Column]:
+    """Split values into one column for each class, in the order of their first values."""
+    if len({*map(type, column)}) == 1:
+        return [column]
+    return [[x for x in column if type(x) is cls] for cls in dict.fromkeys(map(type, column))]
+
+
+def has_repeats(containers: Column) -> bool:
+    """Return whether a container with items occurs twice.
+
+    A walk by columns must stop there, because a cycle would multiply its columns at each depth.
+    """
+    filled = [*filter(len, containers)]
+    return len({*map(id, filled)}) < len(filled)
 
 
 def zone_name(moment: datetime | time) -> str | None:

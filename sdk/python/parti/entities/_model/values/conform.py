@@ -15,13 +15,14 @@ from typing import Any, Final
 
 from msgspec import ValidationError
 
-from parti.entities._model.values import records, unknown
+from parti.entities._model.values import compare, records, unknown
 from parti.entities._model.values.annotations import AS_0_8, as_release_0_8
 from parti.entities._model.values.compare import (
     CONTAINERS,
     DICTS,
     FROZEN_DICTS,
     Column,
+    by_class,
     is_mutable,
     reachable,
 )
@@ -39,7 +40,6 @@ from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.values.scalars import as_builtin, base_of, is_numpy
 from parti.entities._model.values.sentinels import SentinelClass, is_sentinel
 
-_BULK_ITEMS_MIN: Final = 16  # a shorter container is quicker to convert than to check first
 _BULK_ITEMS_MAX: Final = 128  # if one of these needs a conversion, each is looked at
 _NEVER: Final[Iterator[bool]] = repeat(False)
 _flat: Final = chain.from_iterable
@@ -121,10 +121,8 @@ class Conformer:
     def _are_annotated(self, pending: list[tuple[Column, Any]], found: dict[int, object]) -> bool:
         while pending:
             column, hint = pending.pop()
-            classes = {*map(type, column)}
-            for cls in classes:
-                some = column if len(classes) == 1 else [x for x in column if type(x) is cls]
-                option = matching(some[0], hint)
+            for some in by_class(column):
+                cls, option = type(some[0]), matching(some[0], hint)
                 if option is None or isinstance(option.cls, SentinelClass):
                     return False  # the other sentinels of the column may not be annotated
                 if self._to_builtins and _may_become_builtin(some):
@@ -202,7 +200,7 @@ class Conformer:
     def _mapping(self, mapping: dict[Any, Any], option: Option) -> Any:
         key_hint, hint, named = entry_hints(option)
         keys = values = _NEVER
-        if len(mapping) >= _BULK_ITEMS_MIN and not named:
+        if len(mapping) >= compare.COLUMN_ITEMS_MIN and not named:
             keys = self._are_unchanged(mapping, key_hint)
             values = self._are_unchanged(mapping.values(), hint)
         entries = {
@@ -219,7 +217,7 @@ class Conformer:
 
     def _sequence(self, sequence: Any, option: Option) -> Any:
         hints, known = item_hints(option), _NEVER
-        if len(sequence) >= _BULK_ITEMS_MIN and isinstance(hints, repeat):
+        if len(sequence) >= compare.COLUMN_ITEMS_MIN and isinstance(hints, repeat):
             known = self._are_unchanged(sequence, next(hints))
         parts = zip(sequence, hints, known, strict=False)
         items = [x if is_known else self.conform(x, hint) for x, hint, is_known in parts]
@@ -234,8 +232,7 @@ def has_annotated_types(value: Any, hint: Any) -> bool:
         known = seen.setdefault(id(inner), {})
         new = {id(x): x for x in column if id(x) not in known}
         known |= new
-        for cls in {*map(type, new.values())}:
-            some = [x for x in new.values() if type(x) is cls]
+        for some in by_class([*new.values()]):
             if (option := matching(some[0], inner)) is None:
                 return False
             pending += _columns(some, option)

@@ -1,16 +1,28 @@
-"""Finds, for each record and dict of a value, its map in a decoded encoding of that value."""
+"""Finds, for each record and dict of a value, its map in a decoded encoding of that value.
+
+Many parts are walked by whole columns with built-in functions, which gives the same order.
+"""
 
 import contextlib
-from collections.abc import Iterable, Iterator
-from typing import Any
+import functools
+from collections import deque
+from collections.abc import Callable, Collection, Iterable, Iterator
+from itertools import chain, compress, islice, repeat
+from operator import attrgetter, ge, is_, itemgetter
+from typing import Any, Final, NamedTuple
 
-from parti.entities._model.values import exact, records
-from parti.entities._model.values.compare import CONTAINERS, DICTS
+from parti.entities._model.values import compare, exact, records
+from parti.entities._model.values.compare import CONTAINERS, DICTS, IMMUTABLE, Column, has_repeats
 from parti.entities._model.values.decoding import SAVED
+from parti.entities._model.values.exact_types import all_of_types
 from parti.entities._model.values.hints import per_class
 from parti.entities._model.values.plain import VALUE_ERRORS, pack, unpack
 
 Pair = tuple[Any, Any]  # a part of a value, and its node in an encoding
+Found = Iterator[Iterable[Any]] | None  # what a walk yields for each value; None if nothing at all
+
+_NOTHING: Final[Iterator[tuple[()]]] = repeat(())
+_flat: Final = chain.from_iterable
 
 
 def in_plain(value: Any, node: Any, *, saved: bool = False) -> Iterator[Pair]:
@@ -35,9 +47,16 @@ def in_plain(value: Any, node: Any, *, saved: bool = False) -> Iterator[Pair]:
         if _has_own_keys(value, node):
             yield value, node
         parts = _items(value, node)
-    for part, inner in parts:
-        if isinstance(inner, dict | list | tuple):
-            yield from in_plain(part, inner, saved=saved)
+    yield from _in_parts(parts, saved=saved)
+
+
+def _in_parts(parts: list[Pair], *, saved: bool) -> Iterator[Pair]:
+    if len(parts) >= compare.COLUMN_ITEMS_MIN:
+        walk = _Columns(functools.partial(in_plain, saved=saved))
+        if found := walk.of_all([*map(itemgetter(0), parts)], map(itemgetter(1), parts)):
+            return found
+    nested = [in_plain(x, y, saved=saved) for x, y in parts if isinstance(y, dict | list | tuple)]
+    return _flat(nested)
 
 
 def in_exact(value: Any, node: Any, *, saved: bool = False) -> Iterator[Pair]:
@@ -61,8 +80,8 @@ def in_exact(value: Any, node: Any, *, saved: bool = False) -> Iterator[Pair]:
 
 
 def objects_in(value: Any) -> Iterator[Any]:
-    """Yield each record and dict of a value, outer ones first. A caller may replace its parts."""
-    parts: Iterable[Any] = ()
+    """Yield each record and dict of a value, outer ones first."""
+    parts: Collection[Any] = ()
     if (declared := records.fields(type(value))) is not None:
         yield value
         parts = [getattr(value, name, None) for name in declared]
@@ -71,9 +90,87 @@ def objects_in(value: Any) -> Iterator[Any]:
         parts = (*value, *value.values())
     elif isinstance(value, CONTAINERS):
         parts = (*value, *value.values()) if isinstance(value, DICTS) else value
+    if len(parts) >= compare.COLUMN_ITEMS_MIN and (found := _Columns(objects_in).of_all([*parts])):
+        yield from found
+        return
     for part in parts:
         if type(part) not in (str, int, float):
             yield from objects_in(part)
+
+
+class _Columns(NamedTuple):
+    """Follows the steps of `objects_in`, or with nodes those of `in_plain`, for many values."""
+
+    walk: Callable[..., Iterator[Any]]  # that function, for the values whose layout is unusual
+    outer: tuple[type, ...] = ()  # the classes that enclose the values
+
+    def of_all(self, values: Column, nodes: Iterable[Any] | None = None) -> Iterator[Any] | None:
+        """Return what the walk yields for these values, or None if it must decide itself."""
+        with contextlib.suppress(AttributeError, NameError):  # a field or an annotation is missing
+            return _flat(self.of_each(values, nodes) or ())
+        return None
+
+    def of_each(self, values: Column, nodes: Iterable[Any] | None) -> Found:
+        if not any(map(_has_parts, classes := {*map(type, values)})):
+            return None
+        given = None if nodes is None else [*nodes]
+        if len(classes) == 1:
+            return self._of_alike(values, given)
+        types, found = [*map(type, values)], {}
+        for cls in filter(_has_parts, classes):
+            chosen = [*map(is_, types, repeat(cls))]
+            own = given and [*compress(given, chosen)]
+            found[cls] = self._of_alike([*compress(values, chosen)], own) or _NOTHING
+        return map(next, map(found.get, types, repeat(_NOTHING)))
+
+    def _of_alike(self, values: Column, nodes: Column | None) -> Found:
+        cls = type(values[0])
+        if not self._is_usual(values, nodes):
+            return map(self.walk, values) if nodes is None else map(self.walk, values, nodes)
+        inner, parts = self._replace(outer=(*self.outer, cls)), []
+        own: Iterable[Any] | None  # the nodes of a column of parts
+        if (declared := records.fields(cls)) is not None:
+            for name, field in declared.items():
+                own = nodes and map(dict.get, nodes, repeat(field.key))
+                parts.append(inner.of_each([*map(attrgetter(name), values)], own))
+        elif cls is dict:
+            own = nodes and _flat(map(map, map(attrgetter("get"), nodes), values))
+            parts.append(_grouped(inner.of_each([*_flat(map(dict.values, values))], own), values))
+        else:
+            return _grouped(inner.of_each([*_flat(values)], nodes and _flat(nodes)), values)
+        itself = zip(values if nodes is None else zip(values, nodes, strict=True))
+        return map(chain, itself, *filter(None, parts)) if any(parts) else itself
+
+    def _is_usual(self, values: Column, nodes: Column | None) -> bool:
+        """Return whether the parts of values of one class, and their nodes, form columns."""
+        cls = type(values[0])
+        if len(self.outer) > compare.COLUMN_DEPTH_MAX:
+            return False
+        if records.fields(cls) is not None:
+            is_custom = getattr(cls, "__pydantic_root_model__", False) or _serialized_fields(cls)
+            is_recursive = cls in self.outer  # a cycle would double the columns at each depth
+            return not (is_custom or is_recursive) and all_of_types(nodes or (), frozenset({dict}))
+        if cls in (set, frozenset):
+            return all_of_types(_flat(values), IMMUTABLE)
+        if cls not in (dict, list, tuple, deque) or has_repeats(values):
+            return False
+        if nodes is None:
+            return cls is not dict or all_of_types(_flat(values), IMMUTABLE)
+        if not all_of_types(nodes, frozenset({dict if cls is dict else list})):
+            return False
+        if cls is dict:
+            return all(map(ge, map(dict.keys, nodes), map(dict.keys, values)))
+        return [*map(len, nodes)] == [*map(len, values)]
+
+
+@per_class
+def _has_parts(cls: type) -> bool:
+    return issubclass(cls, CONTAINERS) or records.fields(cls) is not None
+
+
+def _grouped(of_items: Found, containers: Column) -> Found:
+    """Return what a walk yields for each container, from what it yields for each of their items."""
+    return of_items and map(_flat, map(islice, repeat(of_items), map(len, containers)))
 
 
 def _has_own_keys(value: Any, node: Any) -> bool:

@@ -1,25 +1,26 @@
 """A fast proof that values survive their plain form, without decoding them.
 
-A value is *ordinary* if it has exactly its annotated types, and these are scalars, built-in
-containers and dataclasses without hooks. `Any` stands for scalars, lists and dicts. Most state is
-ordinary. Anything else takes the full comparison.
+A value is *ordinary* if it has exactly its annotated types, and these are scalars, literal
+strings, built-in containers and dataclasses without hooks. `Any` stands for scalars, lists and
+dicts. Most state is ordinary. Anything else takes the full comparison.
 """
 
 import dataclasses
-import inspect
 from collections.abc import Callable, Collection, Iterable
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from itertools import chain
 from operator import attrgetter, contains
-from typing import Any, Final, get_args, get_origin
+from typing import Any, Final, Literal, get_args, get_origin
 from uuid import UUID
+
+import msgspec
 
 from parti.entities._model.values import records
 from parti.entities._model.values.compare import SCALARS
 from parti.entities._model.values.exact_types import all_of_types
-from parti.entities._model.values.hints import Option, options
+from parti.entities._model.values.hints import Option, bare, options
 
 # A function that checks whether all given values have the annotated type. It appends the mutable
 # ones to the list, so that the caller can detect objects that occur twice.
@@ -35,7 +36,7 @@ _flat: Final = chain.from_iterable
 
 
 class _NotOrdinaryError(Exception):
-    """The annotation has constraints, hooks or types that only the full comparison covers."""
+    """The annotation has a `Meta`, hooks or types that only the full comparison covers."""
 
 
 def check_of(
@@ -66,10 +67,17 @@ def check_of(
 
 def _leaves(hint: Any) -> frozenset[type]:
     """Return the classes of an annotation whose instances need no further check."""
-    classes = [option.cls for option in options(hint)]
+    classes = [option.cls for option in options(hint) if not _literals(option)]
     if object in classes:
         return SCALARS
     return frozenset(cls for cls in classes if cls in _LEAVES or _is_simple_enum(cls))
+
+
+def _literals(option: Option) -> frozenset[str]:
+    """Return the values of a `Literal` that has only strings, and none for any other annotation."""
+    hint = bare(option.hint)
+    is_literal = get_origin(hint) is Literal and all(type(x) is str for x in get_args(hint))
+    return frozenset(get_args(hint) if is_literal else ())
 
 
 def _is_simple_enum(cls: type) -> bool:
@@ -117,16 +125,21 @@ def _untyped(values: Iterable[Any], mutable: list[Any]) -> bool:
 
 
 def _is_bare(hint: Any) -> bool:
-    """Return whether an annotation consists of classes only, without `Annotated` or `Literal`."""
-    parts = [option.hint for option in options(hint)]
-    if any(option.marked for option in options(hint)):
+    """Return whether decoding checks only the classes and literal strings of an annotation."""
+    if _has_meta(hint) or any(x.marked or _has_meta(x.hint) for x in options(hint)):
         return False
-    wrapped = any(hasattr(one, "__metadata__") for one in (*parts, hint, *get_args(hint)))
-    return not wrapped and all(x is None or isinstance(get_origin(x) or x, type) for x in parts)
+    parts = [bare(option.hint) for option in options(hint) if not _literals(option)]
+    return all(x is None or isinstance(get_origin(x) or x, type) for x in parts)
+
+
+def _has_meta(hint: Any) -> bool:
+    return isinstance(hint, msgspec.Meta) or any(map(_has_meta, get_args(hint)))
 
 
 def _rule(option: Option, depth: int, *, nested: bool) -> Check:
     cls = option.cls
+    if allowed := _literals(option):
+        return lambda column, _: allowed.issuperset(column)
     if cls is datetime:
         return lambda column, _: all(map(_PLAIN_CLOCKS.__contains__, map(_CLOCK, column)))
     if cls in (list, set, dict) and (get_origin(option.hint) or option.hint) is cls:
@@ -150,15 +163,20 @@ def _container(option: Option, depth: int, *, nested: bool) -> Check:
 
 def _dataclass(cls: Any, depth: int, *, nested: bool) -> Check:
     declared = records.fields(cls) or {}
-    if any("__slots__" in vars(base) for base in cls.__mro__) or hasattr(cls, "__getattr__"):
+    has_dict = records.names_in_dict(cls) is not None
+    if hasattr(cls, "__getattr__") or any(x[0] == "_" for x in declared):
         raise _NotOrdinaryError
-    if any(x[0] == "_" or inspect.isdatadescriptor(getattr(cls, x, None)) for x in declared):
+    if not has_dict and (cls.__dictoffset__ or {*records.slots(cls)} != {*declared}):
         raise _NotOrdinaryError
     rules = [(attrgetter(x), _check(y.hint, depth, nested=nested)) for x, y in declared.items()]
 
     def check(column: Any, mutable: list[Any]) -> bool:
         mutable += column
-        sizes = {*map(len, map(vars, column))}
-        return sizes == {len(rules)} and all(rule(map(get, column), mutable) for get, rule in rules)
+        if has_dict and {*map(len, map(vars, column))} != {len(rules)}:
+            return False
+        try:
+            return all(rule(map(get, column), mutable) for get, rule in rules)
+        except AttributeError:  # a field was deleted
+            return False
 
     return check
