@@ -344,10 +344,9 @@ class Step:
 
     def _is_unset(self, codec: Codec, saved: Forms, value: Any) -> bool:
         """Return whether all that a value lacks of its saved form are fields at their defaults."""
-        owners = Owners([value])
-        owners.note(value, saved)
-        is_owned = not codec.unread(saved.plain, owners.into_plain(value, pack(value)))
-        return is_owned and owners.are_unset(
+        owners = Owners()
+        owners.add(value)
+        return owners.note(codec, value, saved, pack(value)) and owners.are_unset(
             lambda cls, key, item: self.has_default(f"({cls.__name__})", key, item)
         )
 
@@ -377,7 +376,8 @@ def _checked(codec: Codec, value: Any, *, within_models: bool = False) -> Any:
     With `within_models`, the value is also encoded, because only that checks its models' fields.
     """
     try:
-        value = codec.conformed(value, Conformer(keep_classes=True))
+        if not (codec.is_ordinary and codec.is_ordinary((value,))):
+            value = codec.conformed(value, Conformer(keep_classes=True))
         if within_models and codec.has_records:
             codec.forms(value, accepted=None)
     except msgspec.ValidationError as error:

@@ -1,6 +1,7 @@
 """Carries the saved data that this code does not read through one turn."""
 
 from collections.abc import Iterable
+from itertools import chain
 from operator import is_
 from typing import NamedTuple
 
@@ -36,6 +37,21 @@ class Noted(NamedTuple):
     is_owned: bool  # all of the data is within records and dicts
     entry: EntryMark | None = None  # None for a field
 
+    def has(self, objects: list[object]) -> bool:
+        """Return whether the objects of a value with the same encoding are in their old places."""
+        return all(map(is_, objects, self.objects))
+
+
+class _Walked(NamedTuple):
+    """A value with the records and dicts within it."""
+
+    value: object
+    objects: list[object]
+
+
+def _walked(value: object) -> _Walked:
+    return _Walked(value, [*objects_in(value)])
+
 
 class UnknownFields:
     """Notes the unknown data of a turn's state and entries, and adds it to what the turn saves."""
@@ -53,42 +69,43 @@ class UnknownFields:
         self.has_default = has_default
         self._stored = saved_fields.split(unknown, codec.name) if unknown else {}
         self._tables = dict.fromkeys(one.members for one in self._stored.values())
-        self._owners = Owners(())
-        self.knows_objects = False  # whether `note_objects` has got the fields
+        self._owners = Owners()
+        self.knows_objects = False  # whether the objects in the fields have been noted
         self._noted: dict[str, Noted] = {}
         if nested := [name for name in self._stored if name in codec.codecs]:
-            self.note_objects(values[name] for name in codec.codecs)
+            self.knows_objects = True
+            objects = {name: self._owners.add(values[name]) for name in codec.codecs}
             before = saved_fields.split(state, codec.name)
-            self._noted = {
-                x: self._note(codec.codecs[x], values[x], self._stored[x], before[x])
-                for x in nested
-            }
+            for x in nested:
+                stored = self._stored[x]
+                is_owned = self._owners.note(codec.codecs[x], values[x], stored, before[x].plain)
+                self._noted[x] = Noted(stored, before[x], objects[x], is_owned)
         self._fetched: list[Noted] = []  # the entries of maps
         self._entries: list[object] = []  # what the turn has written to logs and maps
         self.in_maps: list[object] = []  # the values that maps have when the turn ends
 
     def note_objects(self, values: Iterable[object]) -> None:
         """Note the objects that the turn has not constructed, before any with unknown data."""
-        self._owners.add(values)
+        self._owners.add([*values])
         self.knows_objects = True
 
     def note_entry(
         self, codec: Codec, value: object, state: bytes, unknown: bytes, entry: EntryMark
     ) -> Noted | None:
         """Note a map's value that the turn has fetched, with the results of `Loader.load`."""
-        self._owners.add([value])
+        objects = self._owners.add(value)
         if not unknown:
             return None
         [stored], [before] = (saved_fields.split(data).values() for data in (unknown, state))
         self._tables[stored.members] = None
-        self._fetched.append(self._note(codec, value, stored, before)._replace(entry=entry))
+        is_owned = self._owners.note(codec, value, stored, before.plain)
+        self._fetched.append(Noted(stored, before, objects, is_owned, entry))
         return self._fetched[-1]
 
     def has_moved(self, value: object, noted: Noted | None) -> bool:
         """Return whether a value whose encoding is unchanged may have other unknown data now."""
-        if noted is None:
-            return bool(self._owners.among(value))
-        return not all(map(is_, objects_in(value), noted.objects))
+        objects = [*objects_in(value)]
+        return not noted.has(objects) if noted else bool(self._owners.among(objects))
 
     def entry_form(
         self, codec: Codec, entry: object, data: bytes, noted: Noted | None = None
@@ -96,7 +113,7 @@ class UnknownFields:
         """Return the data of an entry with its unknown fields, or None if it has none."""
         self._entries.append(entry)
         [(name, forms)] = saved_fields.split(data).items()
-        found = self._with_unknown(name, codec, entry, forms, noted)
+        found = self._with_unknown(name, codec, _walked(entry), forms, noted)
         return saved_fields.joined({name: found}) if found else None
 
     def saved_form(self, values: Values, state: bytes) -> tuple[bytes, bytes]:
@@ -108,7 +125,9 @@ class UnknownFields:
         forms = saved_fields.split(state, self._codec.name)
         kept = {name: one for name, one in self._stored.items() if name not in codecs}
         if self.knows_objects:
-            left = [self._entries, self.in_maps, *(values[x] for x in codecs)]
+            fields = {name: _walked(values[name]) for name in codecs}
+            left = [*objects_in([self._entries, self.in_maps])]
+            left += chain.from_iterable(one.objects for one in fields.values())
             if replaced := self._owners.replaced(left, self.has_default):
                 owner, key, value = replaced
                 entries = (x.entry for x in self._fetched if id(owner) in map(id, x.objects))
@@ -121,21 +140,16 @@ class UnknownFields:
                 )
             for name, codec in codecs.items():
                 noted = self._noted.get(name)
-                if found := self._with_unknown(name, codec, values[name], forms[name], noted):
+                if found := self._with_unknown(name, codec, fields[name], forms[name], noted):
                     kept[name] = found
         own = {x: one._replace(members=codecs[x].unions.table) for x, one in forms.items()}
         return saved_fields.joined(own | kept), saved_fields.joined(kept) if kept else b""
 
-    def _note(self, codec: Codec, value: object, stored: Forms, before: Forms) -> Noted:
-        self._owners.note(value, stored)
-        unowned = codec.unread(stored.plain, self._owners.into_plain(value, before.plain))
-        return Noted(stored, before, [*objects_in(value)], not unowned)
-
     def _with_unknown(
-        self, name: str, codec: Codec, value: object, forms: Forms, noted: Noted | None
+        self, name: str, codec: Codec, walked: _Walked, forms: Forms, noted: Noted | None
     ) -> Forms | None:
         """Return the forms of a field or entry with its unknown data, or None if it has none."""
-        if noted and forms == noted.before and not self.has_moved(value, noted):
+        if noted and forms == noted.before and noted.has(walked.objects):
             return noted.stored
         if noted and not noted.is_owned:
             raise UnknownFieldsError(
@@ -144,18 +158,18 @@ class UnknownFields:
                 pack(name),
                 noted.entry,
             )
-        return self._with_owned(codec, value, forms)
+        return self._with_owned(codec, walked, forms)
 
-    def _with_owned(self, codec: Codec, value: object, forms: Forms) -> Forms | None:
+    def _with_owned(self, codec: Codec, walked: _Walked, forms: Forms) -> Forms | None:
         """Return a value's forms with the unknown fields of its objects, if they have any."""
-        if not (owners := self._owners.among(value)):
+        value, objects = walked
+        if not (owners := self._owners.among(objects)):
             return None
         plain = self._owners.into_plain(value, forms.plain)
         # With its unknown fields, a member of a union may look like another, so name its class.
         members = codec.unions.names.union(*map(names_in, self._tables))
-        if forms.exact or any(
-            type(x).__name__ in members or self._owners.has_exact(x) for x in owners
-        ):
+        is_member = any(cls.__name__ in members for cls in {*map(type, owners)})
+        if forms.exact or is_member or self._owners.have_exact(owners):
             return Forms(
                 plain, self._owners.into_exact(value, forms.exact or codec.exact_form(value))
             )

@@ -9,114 +9,147 @@ as code does that makes an object's successor. So `replaced` reports both. A fie
 default of the code that declares it holds nothing, because that code reads the same without it.
 """
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Callable
+from collections.abc import Set as AbstractSet
+from dataclasses import is_dataclass
+from itertools import compress, filterfalse
+from typing import Any, NamedTuple
+
+from msgspec import Struct
 
 from parti.entities._model.values import exact, records
-from parti.entities._model.values.codec import Forms
+from parti.entities._model.values.codec import Codec, Forms
+from parti.entities._model.values.hints import cached, per_class
 from parti.entities._model.values.located import in_exact, in_plain, objects_in
 from parti.entities._model.values.plain import pack, unpack
 
+type Fields = dict[Any, Any]  # the keys and the decoded encodings of one object's unknown fields
 # Gets a class, the key of a field that it lacks, and that field's decoded plain form.
 type HasDefault = Callable[[type, Any, Any], bool]
 
 
-@dataclass(slots=True)
-class _Unknown:
-    """The unknown fields of one object, as its saved forms have them."""
+class _Exact(NamedTuple):
+    """The unknown fields of one object, as its exact form has them."""
 
-    plain: dict[Any, Any] = field(default_factory=dict)
-    exact: dict[Any, Any] = field(default_factory=dict)
-    plain_in_exact: list[str] = field(default_factory=list)  # the key "p" of the exact form
-
-    def set_field(self, cls: type, has_default: HasDefault) -> tuple[Any, Any] | None:
-        """Return the key and the saved value of a field that does not have its default, if any."""
-        for key, value in self.plain.items():
-            if not has_default(cls, key, value):
-                return key, value
-        # The plain form may hide a difference, as that of a secret does. Its keys may be aliases.
-        for name, node in self.exact.items():
-            keys = [name] if name in self.plain else self.plain.keys() - self.exact.keys()
-            if not any(has_default(cls, key, _content(node)) for key in keys):
-                return name, node
-        return None
+    fields: Fields
+    plain: list[str]  # the key "p" of the exact form
 
 
 class Owners:
     """The objects of one turn that have unknown fields."""
 
-    def __init__(self, values: Iterable[Any]) -> None:
-        self._unknown: dict[int, _Unknown] = {}
-        self._before: dict[int, Any] = {}  # by id, the records and dicts that it did not construct
-        self.add(values)
+    def __init__(self) -> None:
+        # All by the object's id. Each owner has plain fields, which may be none.
+        self._plain: dict[int, Fields] = {}
+        self._exact: dict[int, _Exact] = {}
+        self._before: dict[int, Any] = {}  # the records and dicts that the turn did not construct
 
-    def add(self, values: Iterable[Any]) -> None:
-        """Note the objects within values that the turn has got."""
-        self._before |= {id(one): one for value in values for one in objects_in(value)}
+    def add(self, value: Any) -> list[Any]:
+        """Note and return the objects within a value that the turn has got."""
+        objects = [*objects_in(value)]
+        self._before.update(zip(map(id, objects), objects, strict=True))
+        return objects
 
-    def note(self, value: Any, saved: Forms) -> None:
-        """Note the unknown fields in the forms from which a value was decoded."""
-        for owner, node in in_plain(value, unpack(saved.plain), saved=True):
+    def note(self, codec: Codec, value: Any, saved: Forms, known: bytes) -> bool:
+        """Note the unknown fields in the forms from which a value was decoded.
+
+        Returns whether they are all that `known`, the value's own plain form, lacks.
+        """
+        tree = unpack(saved.plain)
+        can_remove = not saved.exact and _has_fixed_places(codec.hint)
+        for owner, node in [*in_plain(value, tree, saved=True)]:
             if found := undeclared(owner, node):
-                self._unknown.setdefault(id(owner), _Unknown()).plain = found
-        if not saved.exact:
-            return
-        for owner, node in in_exact(value, unpack(saved.exact), saved=True):
+                can_remove &= id(owner) not in self._plain  # it keeps the fields of only one place
+                self._plain[id(owner)] = found
+                for key in found if can_remove else ():
+                    del node[key]
+        if saved.exact:
+            self._note_exact(value, saved.exact)
+        if can_remove and pack(tree) == known:
+            return True  # so adding the fields again would restore the saved form
+        return not codec.unread(saved.plain, self.into_plain(value, known))
+
+    def _note_exact(self, value: Any, form: bytes) -> None:
+        for owner, node in in_exact(value, unpack(form), saved=True):
             if found := undeclared(owner, node["v"]):
-                unknown = self._unknown.setdefault(id(owner), _Unknown())
-                unknown.exact = found
-                unknown.plain_in_exact = [key for key in node.get("p", ()) if key in found]
+                self._plain.setdefault(id(owner), {})
+                self._exact[id(owner)] = _Exact(found, [x for x in node.get("p", ()) if x in found])
 
     def replaced(
-        self, values: Iterable[Any], has_default: HasDefault
+        self, objects: list[Any], has_default: HasDefault
     ) -> tuple[object, Any, Any] | None:
         """Return an owner that a new object may have replaced, and one of its set fields.
 
-        That is an owner which `values` lack, while they have a new object of its class.
+        That is an owner which `objects` lack, while they have a new object of its class.
         """
-        present = {id(one): type(one) for value in values for one in objects_in(value)}
-        constructed = {cls for at, cls in present.items() if at not in self._before}
-        for at, unknown in self._unknown.items():
+        present = dict(zip(map(id, objects), objects, strict=True))
+        constructed = {type(present[at]) for at in filterfalse(self._before.__contains__, present)}
+        for at in filterfalse(present.__contains__, self._plain):
             cls = type(self._before[at])
             related = (issubclass(x, cls) or issubclass(cls, x) for x in constructed)
-            if at not in present and any(related) and (lost := unknown.set_field(cls, has_default)):
+            if any(related) and (lost := self._set_field(at, has_default)):
                 return self._before[at], *lost
         return None
 
     def are_unset(self, has_default: HasDefault) -> bool:
         """Return whether there are unknown fields, and all of them have their defaults."""
-        found = self._unknown.items()
-        return bool(found) and not any(
-            unknown.set_field(type(self._before[at]), has_default) for at, unknown in found
-        )
+        return bool(self._plain) and not any(self._set_field(at, has_default) for at in self._plain)
 
-    def among(self, value: Any) -> list[Any]:
-        """Return the objects within a value that have unknown fields."""
-        return [one for one in objects_in(value) if id(one) in self._unknown]
+    def _set_field(self, at: int, has_default: HasDefault) -> tuple[Any, Any] | None:
+        """Return the key and the saved value of an owner's field that lacks its default, if any."""
+        cls, plain = type(self._before[at]), self._plain[at]
+        for key, value in plain.items():
+            if not has_default(cls, key, value):
+                return key, value
+        # The plain form may hide a difference, as that of a secret does. Its keys may be aliases.
+        nodes = self._exact[at].fields if at in self._exact else {}
+        for name, node in nodes.items():
+            keys = [name] if name in plain else plain.keys() - nodes.keys()
+            if not any(has_default(cls, key, _content(node)) for key in keys):
+                return name, node
+        return None
 
-    def has_exact(self, owner: Any) -> bool:
-        """Return whether an owner's unknown fields were saved in an exact form."""
-        return bool(self._unknown[id(owner)].exact)
+    def among(self, objects: list[Any]) -> list[Any]:
+        """Return those of the objects that have unknown fields."""
+        return [*compress(objects, map(self._plain.__contains__, map(id, objects)))]
+
+    def have_exact(self, owners: list[Any]) -> bool:
+        """Return whether the unknown fields of any of these owners were saved in an exact form."""
+        return bool(self._exact) and not self._exact.keys().isdisjoint(map(id, owners))
 
     def into_plain(self, value: Any, form: bytes) -> bytes:
         """Return a value's plain form with the unknown fields of its objects."""
         tree = unpack(form)
         for owner, node in [*in_plain(value, tree)]:
-            if unknown := self._unknown.get(id(owner)):
-                node.update({key: item for key, item in unknown.plain.items() if key not in node})
+            if unknown := self._plain.get(id(owner)):
+                for key in unknown:
+                    node.setdefault(key, unknown[key])
         return pack(tree)
 
     def into_exact(self, value: Any, form: bytes) -> bytes:
         """Return a value's exact form with the unknown fields of its objects."""
         tree = unpack(form)
         for owner, node in [*in_exact(value, tree)]:
-            if unknown := self._unknown.get(id(owner)):
-                found = unknown.exact or exact.Writer().write(unknown.plain, ())["v"]
+            if (unknown := self._plain.get(id(owner))) is not None:
+                found, plain = self._exact.get(id(owner)) or _as_exact(unknown)
                 node["v"].update({key: item for key, item in found.items() if key not in node["v"]})
-                if plain := unknown.plain_in_exact if unknown.exact else [*unknown.plain]:
+                if plain:
                     node["p"] = plain
         return pack(tree)
+
+
+def _as_exact(plain: Fields) -> _Exact:
+    return _Exact(exact.Writer().write(plain, ())["v"], [*plain])
+
+
+@cached
+def _has_fixed_places(hint: Any) -> bool:
+    """Return whether each object is found at the same place of its saved form and of its own.
+
+    A set has another order in each, and models and structs may rename or omit their fields.
+    """
+    classes = {option.cls for _, choices in records.places(hint) for option in choices}
+    return not any(records.is_model(x) or issubclass(x, (AbstractSet, Struct)) for x in classes)
 
 
 def _content(node: Any) -> Any:
@@ -131,16 +164,22 @@ def _content(node: Any) -> Any:
     return {key: _content(part) for key, part in parts.items()}
 
 
-def _held(one: Any) -> dict[Any, Any]:
-    if isinstance(one, dict):
-        return one
-    return {name: getattr(one, name, None) for name in records.fields(type(one)) or ()}
-
-
 def undeclared(owner: Any, saved: dict[Any, Any]) -> dict[Any, Any]:
     """Return the items of an object's encoded map that the object does not hold."""
-    names = saved.keys() - _held(owner).keys()
-    if names and not isinstance(owner, dict):
-        encoded = unpack(pack(owner))  # with aliases, tags and the extras that a model allows
-        names -= encoded.keys() if isinstance(encoded, dict) else set()
-    return {key: item for key, item in saved.items() if key in names} if names else {}
+    is_dict = isinstance(owner, dict)
+    held = owner if is_dict else records.fields(type(owner)) or {}
+    if saved.keys() <= held.keys():
+        return {}
+    found = {key: item for key, item in saved.items() if key not in held}
+    if is_dict or _encodes_only_fields(type(owner)):
+        return found
+    encoded = unpack(pack(owner))  # with aliases, tags and the extras that a model allows
+    known = encoded if isinstance(encoded, dict) else {}
+    return {key: item for key, item in found.items() if key not in known}
+
+
+@per_class
+def _encodes_only_fields(cls: Any) -> bool:
+    """Return whether a class is a dataclass that declares nothing but fields."""
+    declared = records.fields(cls) or {}
+    return is_dataclass(cls) and cls.__dataclass_fields__.keys() == declared.keys()

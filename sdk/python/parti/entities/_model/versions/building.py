@@ -7,6 +7,7 @@ from typing import Any
 
 from parti.entities._model.values import records
 from parti.entities._model.values.compare import SCALARS, same
+from parti.entities._model.values.hints import per_class
 
 Values = dict[str, Any]
 
@@ -33,9 +34,16 @@ class Draft:
         return vars(self).setdefault(name, value)
 
 
+@per_class
 def field_names(cls: Any) -> Collection[str] | None:
     """Return the names of the fields of a record or a named tuple, or None for other classes."""
     return getattr(cls, "_fields", None) if issubclass(cls, tuple) else records.fields(cls)
+
+
+@per_class
+def field_set(cls: Any) -> frozenset[str]:
+    """Return `field_names` as a set, which is empty for other classes."""
+    return frozenset(field_names(cls) or ())
 
 
 def default_of(cls: Any, name: str) -> Any:
@@ -72,6 +80,12 @@ def built(cls: Any, values: Values) -> Any:
     return record
 
 
+def has_only_fields(record: Any) -> bool:
+    """Return whether a record's `__dict__` is exactly its fields, in their order."""
+    names = records.names_in_dict(type(record))
+    return names is not None and [*vars(record)] == names
+
+
 def saved_attributes(record: Any, values: Values) -> Values:
     """Return the attributes of a record that are no fields, and that its hooks do not derive."""
     held = {} if isinstance(record, tuple) else records.attributes(record)
@@ -89,6 +103,7 @@ def declared_extras(old: Any, cls: Any) -> dict[str, str]:
     return {x.key: name for name, x in now.items() if x.key in old.model_extra and name not in was}
 
 
+@per_class
 def _derives(cls: Any) -> bool:
     if records.is_model(cls):
         return bool(cls.__pydantic_post_init__ or cls.__pydantic_decorators__.model_validators)

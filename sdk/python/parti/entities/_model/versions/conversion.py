@@ -11,6 +11,7 @@ import operator
 import sys
 from collections import defaultdict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
 from enum import Enum, Flag
 from typing import Any, NamedTuple
 
@@ -44,6 +45,7 @@ class Conversion:
         self.older: Conversion | None = None  # the same conversion as release 0.8 saw it
         self._old_classes, self._new_classes = _by_name(old), _by_name(new)
         self._functions: dict[type, Function] = {}
+        self._as_they_are = {*SCALARS}  # the classes met so far whose values `convert` returns
         self._becomes: dict[str, Type] = {}
         self._comparison = Comparison(old.shape, new.shape, self._becomes)
         self._twin: Callable[[Any], Any] = functools.cache(self._find_twin)
@@ -125,8 +127,10 @@ class Conversion:
         With `copies`, the result shares no container or record with the value.
         """
         cls = type(value)
-        if cls in SCALARS:
+        if cls in self._as_they_are:
             return value
+        if cls is dict and SCALARS.issuperset(map(type, value)):  # such as a record's fields
+            return self._values(value, copies=copies)
         function = self._functions.get(cls)
         if function and not function.fills:
             return self.convert(self.run(function.call, value), copies=False)
@@ -137,7 +141,20 @@ class Conversion:
             return self._record(value, names, target, copies=copies)
         if isinstance(value, CONTAINERS):
             return self._container(value, target, copies=copies)
-        return value if target is cls else base_of(cls).__new__(target, as_builtin(value))
+        if target is not cls:
+            return base_of(cls).__new__(target, as_builtin(value))
+        self._as_they_are.add(cls)
+        return value
+
+    def _values(self, old: dict[Any, Any], *, copies: bool) -> dict[Any, Any]:
+        """Convert a dict whose keys stay as they are."""
+        new, known = {**old}, self._as_they_are
+        if known.issuperset(map(type, old.values())):
+            return new if copies else old
+        for key, item in old.items():
+            if type(item) not in known:
+                new[key] = self.convert(item, copies=copies)
+        return new if copies or any(map(operator.is_not, new.values(), old.values())) else old
 
     def draft(
         self, title: str, values: Values, names: tuple[str, str], default: Callable[[str], Any]
@@ -146,7 +163,7 @@ class Conversion:
 
         `names` has the name of the class in the old shape and in the new one.
         """
-        kept = {name: self.convert(values[name]) for name in self.kept(*names) if name in values}
+        kept = self._values({x: values[x] for x in self.kept(*names) if x in values}, copies=True)
         return Draft(title, kept, lambda name: records.MISSING if name in values else default(name))
 
     def fill(self, function: Function, old: Any, new: Draft) -> None:
@@ -154,42 +171,48 @@ class Conversion:
         if self.run(function.call, old, new) not in (None, new):
             text = "assign to `new`, or remove that parameter"
             raise TypeError(f"{function.call.__name__} takes `new` and returns an object: {text}")
-        vars(new).update(self.convert(vars(new), copies=False))
+        vars(new).update(self._values(vars(new), copies=False))
 
     def _record(self, old: Any, names: Collection[str], target: Any, *, copies: bool) -> Any:
-        given = {name: getattr(old, name) for name in names}
-        unset = given.keys() - old.model_fields_set if records.is_model(type(old)) else set()
-        declared = building.declared_extras(old, target)
-        gained = {name: self.convert(old.model_extra[key]) for key, name in declared.items()}
-        if function := self._functions.get(type(old)):
-            pair = self.old.names[type(old)], self.new.names[target]
+        cls = type(old)
+        has_only_fields = building.has_only_fields(old)
+        given = {**vars(old)} if has_only_fields else {name: getattr(old, name) for name in names}
+        unset: AbstractSet[str] = frozenset()
+        declared, gained = {}, {}
+        if records.is_model(cls):
+            unset = given.keys() - old.model_fields_set
+            declared = building.declared_extras(old, target)
+            gained = {name: self.convert(old.model_extra[key]) for key, name in declared.items()}
+        if function := self._functions.get(cls):
+            pair = self.old.names[cls], self.new.names[target]
             new = self.draft(pair[1], given, pair, functools.partial(building.default_of, target))
             vars(new).update(gained)
-            before, values = {**vars(new)}, vars(new)
+            values = vars(new)
+            before = {name: values.get(name) for name in unset}
             self.fill(function, old, new)
-            unset = {name for name in unset if values.get(name) is before.get(name)}
+            unset = {name for name in unset if values.get(name) is before[name]}
         else:
-            values = self.convert(given, copies=copies)
-            if values is given and target is type(old):
+            values = self._values(given, copies=copies)
+            if values is given and target is cls:
                 return old
             values = values | gained
-        private = {x: values.pop(x) for x in [*values] if _is_private(target, x)}
-        check_assigned(target.__name__, values, given, building.field_names(target) or ())
+        fields, private = building.field_set(target), {}
+        if not (fields.issuperset(values) and values.keys() >= given.keys()):
+            private = {x: values.pop(x) for x in [*values] if x.startswith("_") and x not in fields}
+            check_assigned(target.__name__, values, given, fields)
         record = building.built(target, values)
-        for name, value in (self.convert(building.saved_attributes(old, given)) | private).items():
-            records.assign(record, name, value)
-        if declared:
-            rest = {key: x for key, x in (record.model_extra or {}).items() if key not in declared}
-            is_open = rest or target.model_config.get("extra") == "allow"
-            records.assign(record, records.EXTRA, rest if is_open else None)
+        more = {} if has_only_fields else building.saved_attributes(old, given)
+        if more or private:
+            for name, value in (self.convert(more) | private).items():
+                records.assign(record, name, value)
         if records.is_model(target):
-            explicit = {*values, *(record.model_extra or ())} - unset
-            records.assign(record, "__pydantic_fields_set__", explicit)
+            _finish_model(record, values, declared, unset)
         return record
 
     def _container(self, old: Any, target: Any, *, copies: bool) -> Any:
         parts = [*old, *old.values()] if isinstance(old, DICTS) else [*old]
-        items = [self.convert(part, copies=copies) for part in parts]
+        known = self._as_they_are
+        items = [x if type(x) in known else self.convert(x, copies=copies) for x in parts]
         if not copies and target is type(old) and all(map(operator.is_, items, parts)):
             return old
         if isinstance(old, deque):
@@ -272,8 +295,15 @@ def check_assigned(title: str, new: Values, old: Collection[str], fields: Collec
         raise TypeError(f"the type of {title}.{absent[0]} has changed: let its function assign it")
 
 
-def _is_private(cls: Any, name: str) -> bool:
-    return name.startswith("_") and name not in (building.field_names(cls) or ())
+def _finish_model(
+    model: Any, values: Values, declared: Collection[str], unset: AbstractSet[str]
+) -> None:
+    """Remove the extras that have become fields, and mark the fields that were set."""
+    if declared:
+        rest = {key: x for key, x in (model.model_extra or {}).items() if key not in declared}
+        is_open = rest or model.model_config.get("extra") == "allow"
+        records.assign(model, records.EXTRA, rest if is_open else None)
+    records.assign(model, "__pydantic_fields_set__", {*values, *(model.model_extra or ())} - unset)
 
 
 def _by_name(version: Described) -> dict[str, set[type]]:
