@@ -11,7 +11,7 @@ import pydantic
 
 import parti
 from parti.entities.testing import Sandbox
-from tests.bench.breadth import clients, servers
+from tests.bench.breadth import clients, kinds, next_release, servers
 from tests.bench.breadth.inputs import fresh_name
 from tests.bench.breadth.kinds import Book, Model, Record
 from tests.bench.breadth.measuring import Way
@@ -134,6 +134,36 @@ class PythonSandbox(Way):
             await book.multiply(times)
         except parti.HandlerFailed as error:
             return "records" in str(error)
+
+
+class Arguments(PythonSandbox):
+    """Passes records to a method that only counts them. The job is the method's name."""
+
+    async def do(self, timed: Callable[[], Any], job: str, records) -> Any:
+        has_id = job == "defaults"
+        given = msgspec.convert(records, list[kinds.WithDefaults if has_id else Record])
+        async with Sandbox(kinds.Inbox, blocked_after=None) as sandbox:
+            await getattr(sandbox.entity(kinds.Inbox, "a"), job)(given[:1])
+            inbox = sandbox.entity(kinds.Inbox, "a", call_id="chosen" if has_id else None)
+            async with timed():
+                return await getattr(inbox, job)(given)
+
+
+class Releases(PythonSandbox):
+    """Times the first or the second turn of one release on the records that another has saved."""
+
+    async def do(self, timed: Callable[[], Any], _job: str, records, change: str) -> Any:
+        writer = next_release if change == "a rollback" else kinds
+        reader = next_release.ConvertingShelf if change == "`previous`" else kinds.Shelf
+        given = msgspec.convert([x | {"discount": 1} for x in records], list[writer.Item])
+        async with Sandbox(writer.Shelf, blocked_after=None) as sandbox:
+            await sandbox.entity(writer.Shelf, "a").fill(given)
+            await sandbox.restart(reader)
+            shelf = sandbox.entity(reader, "a")
+            if change in ("", "a rollback"):
+                await shelf.touch()
+            async with timed():
+                return await shelf.touch()
 
 
 class Msgspec(Way):

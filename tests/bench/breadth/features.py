@@ -222,11 +222,29 @@ async def arguments(trial: Trial) -> None:
         assert await way.fill(fresh_name(), records) == records
 
 
+ARGUMENTS: Final = {"a union": "union", "defaults and a chosen id": "defaults"}
+
+
+@feature(
+    "an argument of {} records",
+    "record",
+    200,
+    *(Row(callers.Arguments, variant, Row(callers.Arguments)) for variant in ARGUMENTS),
+)
+async def special_arguments(trial: Trial) -> None:
+    records = trial.records()
+    for way in trial:
+        assert await getattr(way, ARGUMENTS.get(way.variant, "plain"))(records) == trial.size
+
+
 KINDS: Final = {
     "one zoned time": "Zoned",
     "one subclass": "Refunds",
     "a tuple in `Any`": "Untyped",
     "a deque": "Queue",
+    "a constraint": "CheckedList",
+    "slots": "SlottedList",
+    "a `Literal`": "NotedList",
 }
 
 
@@ -246,11 +264,25 @@ async def turn(trial: Trial) -> None:
         if not isinstance(way.untimed, HttpCaller):
             assert await way.round_trip(records) == trial.size
             continue
-        kind = (KINDS | {"pydantic": "Models", "": "Book"})[way.variant]
+        kind = (KINDS | {"pydantic": "ModelList", "": "Book"})[way.variant]
         if way not in keys:
             keys[way] = fresh_name()
             await way.untimed.call(keys[way], "fill", records, kind=kind)
         assert await way.touch(keys[way], kind) == trial.size
+
+
+@feature(
+    "a turn on {} records of another release",
+    "record",
+    200,
+    Row(callers.Releases, "a rollback", Row(callers.Releases)),
+    Row(callers.Releases, "`previous`", Row(callers.Releases, "a first turn")),
+)
+async def other_release(trial: Trial) -> None:
+    records = trial.records()
+    with patch.object(logging, "lastResort", logging.NullHandler()):
+        for way in trial:
+            assert await way.touch(records, way.variant) == trial.size
 
 
 @feature("refusing a state of {} MB", "MB", 2, Row(callers.PythonSandbox, "", Row(callers.Msgspec)))
@@ -296,6 +328,22 @@ async def read_log(trial: Trial) -> None:
         await (await trial.lab.way(language)).call(key, "append", records)
     for way in trial:
         assert await way.call(key, "read") == records
+
+
+@feature("writing {} entries of a map", "entry", 60, *LANGUAGES)
+async def write_map(trial: Trial) -> None:
+    records = trial.records()
+    for way in trial:
+        assert await way.call(fresh_name(), "store", records) == trial.size
+
+
+@feature("reading {} entries of a map", "entry", 60, *LANGUAGES)
+async def read_map(trial: Trial) -> None:
+    records, key = trial.records(), fresh_name()
+    for language in LANGUAGES:
+        await (await trial.lab.way(language)).call(key, "store", records)
+    for way in trial:
+        assert await way.call(key, "look_up", [*map(str, range(trial.size))]) == records
 
 
 @feature(

@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 from collections import deque
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from datetime import datetime, timedelta, timezone
-from typing import Any
+from typing import Any, Literal, get_type_hints
 
 import pydantic
 
@@ -30,6 +30,34 @@ class Refund(Record):
     reason: str = "late"
 
 
+@dataclass
+class Remark:
+    text: str
+
+
+def _like_record(name: str, *, slots: bool = False, **hints: Any) -> type:
+    """Return a variant of `Record`. A subclass would also change the cost of `Record` itself."""
+    fields = (get_type_hints(Record) | hints).items()
+    return make_dataclass(name, fields, slots=slots, module=__name__)
+
+
+Item = _like_record("Item")
+Checked = _like_record("Checked", price=pydantic.PositiveFloat)
+Slotted = _like_record("Slotted", slots=True)
+Noted = _like_record("Noted", note=Literal["order", "Zoë"] | None)
+
+
+@dataclass
+class WithDefaults:
+    id: int
+    name: str
+    price: float
+    at: datetime
+    tags: list[str]
+    paid: bool = False
+    note: str | None = None
+
+
 class Model(pydantic.BaseModel):
     id: int
     name: str
@@ -44,6 +72,7 @@ class Book(parti.Entity):
     count: int = 0
     records: list[Record] = []
     entries: parti.Log[Record]
+    by_key: parti.Map[str, Record]
 
     async def add(self) -> int:
         self.count += 1
@@ -63,6 +92,11 @@ class Book(parti.Entity):
     async def append(self, records: list[Record]) -> int:
         self.entries.extend(records)
         return self.entries.end
+
+    async def store(self, records: list[Record]) -> int:
+        for number, record in enumerate(records):
+            self.by_key[str(number)] = record
+        return len(records)
 
     async def say(self, chunks: list[str]) -> AsyncIterator[str]:
         for chunk in chunks:
@@ -85,6 +119,11 @@ class Book(parti.Entity):
     @parti.shared
     async def read(self) -> list[Record]:
         return await self.entries.read(0)
+
+    @parti.shared
+    async def look_up(self, keys: list[str]) -> list[Record]:
+        found = await self.by_key.get_many(keys)
+        return [found[key] for key in keys]
 
     @parti.shared
     async def total(self) -> int:
@@ -129,15 +168,35 @@ class Queue(parti.Entity):
         return len(self.records)
 
 
-class Models(parti.Entity):
-    records: list[Model] = []
+def list_of(name: str, record: type, **options: Any) -> type[parti.Entity]:
+    """Return a kind that has only a list of records."""
 
-    async def fill(self, records: list[Model]) -> None:
+    async def fill(self, records):
         self.records = records
 
     async def touch(self) -> int:
         self.records[0].id += 1
         return len(self.records)
+
+    fill.__annotations__ = {"records": list[record], "return": None}
+    body = {"__annotations__": {"records": list[record]}, "__module__": record.__module__}
+    body |= {"records": [], "fill": fill, "touch": touch, "version": 1 + len(options)}
+    return type(name, (parti.Entity,), body, **options)
+
+
+Shelf = list_of("Shelf", Item)
+LISTS = [list_of(f"{x.__name__}List", x) for x in (Model, Checked, Slotted, Noted)]
+
+
+class Inbox(parti.Entity):
+    async def plain(self, records: list[Record]) -> int:
+        return len(records)
+
+    async def union(self, records: list[Record | Remark]) -> int:
+        return len(records)
+
+    async def defaults(self, records: list[WithDefaults]) -> int:
+        return len(records)
 
 
 class Account(parti.Entity):
@@ -153,5 +212,5 @@ class Account(parti.Entity):
 
 
 if __name__ == "__main__":
-    kinds = Book, Zoned, Refunds, Untyped, Queue, Models
+    kinds = Book, Zoned, Refunds, Untyped, Queue, *LISTS
     parti.EntityWorker(*kinds, store=sys.argv[1], blocked_after=None).run_forever()

@@ -42,6 +42,7 @@ type (
 var (
 	book    = parti.NewKind[Book]("Book")
 	entries = parti.NewLog[Record](book, "entries")
+	byKey   = parti.NewMap[Record](book, "by_key")
 
 	add = parti.NewTurn(book, "add", func(t *turn, _ none) (int, error) {
 		t.State.Count++
@@ -58,6 +59,20 @@ var (
 	_ = parti.NewTurn(book, "append", func(t *turn, records []Record) (int, error) {
 		entries.Append(t, records...)
 		return entries.End(t), nil
+	})
+	_ = parti.NewTurn(book, "store", func(t *turn, records []Record) (int, error) {
+		for n := range records {
+			byKey.Set(t, strconv.Itoa(n), &records[n])
+		}
+		return len(records), nil
+	})
+	_ = parti.NewShared(book, "look_up", func(s *shared, keys []string) ([]*Record, error) {
+		found, err := byKey.GetMany(s, keys...)
+		records := make([]*Record, len(keys))
+		for n, key := range keys {
+			records[n] = found[key]
+		}
+		return records, err
 	})
 	say = parti.NewStream(book, "say", func(_ *turn, chunks []string, send func(string) error) error {
 		for _, chunk := range chunks {

@@ -1,6 +1,6 @@
 // Serves the kind Book of ../kinds.py. With the argument `jobs`, it runs the jobs of ../programs.py.
 import { createInterface } from "node:readline";
-import { Client, entity, fanOut, log, remote, serve } from "parti";
+import { Client, entity, fanOut, log, map, remote, serve } from "parti";
 import { Sandbox } from "parti/testing";
 
 type Row = { id: number; name: string; price: number; paid: boolean; note: string | null; tags: string[]; at: string };
@@ -12,6 +12,7 @@ const Other = remote<{ add(): number; note(note: Note): null }>("Book");
 const Book = entity("Book", {
   state: { count: 0, records: [] as Row[] },
   logs: { entries: log<Row>() },
+  maps: { by_key: map<Row>() },
   turns: {
     add: (c) => (c.state.count += 1),
     fill: (c, records: Row[]) => (c.state.records = records),
@@ -22,6 +23,10 @@ const Book = entity("Book", {
     append(c, records: Row[]) {
       c.logs.entries.extend(records);
       return c.logs.entries.end;
+    },
+    store(c, records: Row[]) {
+      records.forEach((record, n) => c.maps.by_key.set(String(n), record));
+      return records.length;
     },
     async *say(_, chunks: string[]) {
       yield* chunks;
@@ -36,7 +41,14 @@ const Book = entity("Book", {
       if ((c.state.count += 1) === count) c.tell(Other, `${key}-done`).add();
     },
   },
-  shared: { read: (c) => c.logs.entries.read(0), total: (c) => c.state.count },
+  shared: {
+    read: (c) => c.logs.entries.read(0),
+    async look_up(c, keys: string[]) {
+      const found = await c.maps.by_key.getMany(keys);
+      return keys.map((key) => found.get(key)!);
+    },
+    total: (c) => c.state.count,
+  },
   watches: { follow: fanOut((c) => c.state.count) },
 });
 
