@@ -82,6 +82,12 @@ async def test_a_map_equals_a_dict_under_faults_and_releases(postgres, commands,
         with contextlib.suppress(parti.NotExecuted):
             return [await client.entity(Shelf, key).read([]) for key in ENTITIES]
 
+    async def is_converted():
+        convert = ["entities", "convert", "Shelf", "--addr", cluster.addresses("m2").app]
+        result = await asyncio.to_thread(CliRunner().invoke, root, convert)
+        assert result.exit_code == 0 or "versions 1 and 2" in result.output, result.output
+        return result.exit_code == 0
+
     url, initial = postgres.fresh_url(), {key: [-1] for key in KEYS[::2]}
     traffic = Traffic(seed, initial)
     with cluster_on(url, members=2, hosted=[*commands[language], "dict"]) as cluster:
@@ -94,10 +100,7 @@ async def test_a_map_equals_a_dict_under_faults_and_releases(postgres, commands,
             for fault in (faults.split, faults.kill_worker, faults.crash_database):
                 await during(fault, "m1")
             await during(deploy, cluster, [*commands[language], "offset"])
-            address = cluster.addresses("m2").app
-            convert = ["entities", "convert", "Shelf", "--addr", address]
-            result = await asyncio.to_thread(CliRunner().invoke, root, convert)
-            assert result.exit_code == 0, result.output
+            await eventually(is_converted, "the hosts' new version", WAIT_S)
             await traffic.check(client)
     query = "SELECT version, data FROM parti_entity WHERE key ^@ '004idle'"
     assert await select(url, query) == [(2, b'{"left":[999999]}')] * len(initial)
