@@ -41,7 +41,7 @@ MAPS: Final = (
         "unawaited-map-read-accepted",
         "code for a dict takes every key for a known one",
         "parti/entities/_runtime/python/maps.py",
-        "check_use",
+        "_check_awaited",
         "if opened.forget_reads():",
         "if False:",
         (_VALUES + "a_read_without_await_fails_its_call[turn]",),
