@@ -23,6 +23,7 @@ from parti.entities._model.unknown_fields import UnknownFields
 from parti.entities._model.values import codec, compare, decoding, owners, records
 from parti.entities._model.values.annotations import spelled
 from parti.entities._model.values.located import in_plain, objects_in
+from parti.entities._model.values.ordinary import check_of
 from parti.entities._model.values.plain import pack, unpack
 from tests.parti.entities import generated
 from tests.parti.entities.generated import ZONES, Generator, Shape, described
@@ -396,6 +397,26 @@ def test_turns_after_a_rollback_save_and_refuse_the_same(seed, monkeypatch):
         found += agreed(turns_after_a_rollback, old, data, number)
     assert {*map(type, found)} == {bytes, tuple}
     assert all(b"newer" in x for x in found if type(x) is bytes)
+
+
+@dataclasses.dataclass
+class Placed:
+    pair: Pair
+
+
+def test_unknown_data_outside_of_records_is_not_taken_for_their_fields(seed):
+    own = kind(list[Placed]).state.codecs["items"]
+    for more, is_owned in (([], True), ([seed], False)):
+        value, found = [Placed(Pair(1, 2))], owners.Owners()
+        saved = codec.Forms(pack([{"pair": [1, 2, *more], "newer": 1}]))
+        found.add(value)
+        assert found.note(own, value, saved, pack(value)) == is_owned
+
+
+def test_no_shortcut_skips_a_constraint_of_msgspec(seed):
+    above = msgspec.Meta(gt=seed)
+    for hint in (Annotated[int | None, above], Annotated[int, above] | None):
+        assert check_of([hint]) is None
 
 
 def test_a_conversion_gives_the_same_records(seed):
