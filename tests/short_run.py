@@ -20,7 +20,7 @@ from tests.support.layout import ROOT
 
 # Changes count from this commit. Advance it when they make the run too long. Any chosen test that
 # has not passed by then is left to `.ci/full`.
-BASE: Final = "de9012e9df3902ab6e3a9a8bc382a38709471fec"
+BASE: Final = "dbde56af3359c9faf59430e5727d6017d15f83cf"
 
 
 @dataclass(frozen=True, slots=True)
