@@ -20,7 +20,7 @@ from tests.support.layout import ROOT
 
 # Changes count from this commit. Advance it when they make the run too long. Any chosen test that
 # has not passed by then is left to `.ci/full`.
-BASE: Final = "dbde56af3359c9faf59430e5727d6017d15f83cf"
+BASE: Final = "e8011686fa2ab62ab4651aeedfdbcd5f58b024ee"
 
 
 @dataclass(frozen=True, slots=True)
