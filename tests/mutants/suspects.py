@@ -17,7 +17,7 @@ SUSPECTS: Final = (
         "one partition kills the workers of all members",
         _OWNER,
         "Owner.detach",
-        "self.suspects.worker_lost(worker, liveness, self.warm.preparing(), now_ms)",
+        "self.suspects.worker_lost(worker, departure, self.warm.preparing(), now_ms)",
         "pass",
         (_SIMULATED + "workers_die_or_freeze_at_any_step",),
     ),

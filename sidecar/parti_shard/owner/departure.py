@@ -20,10 +20,11 @@ class Liveness(Enum):
 
 
 class Departure(msgspec.Struct, frozen=True, kw_only=True):
-    """The end of one worker's attachment. Only `liveness` and `declined` affect ownership."""
+    """The end of one worker's attachment. Ownership does not depend on its last three fields."""
 
     liveness: Liveness = Liveness.STOPPED
     declined: bool = False  # it is alive and has declared itself unhealthy, so nothing is suspect
+    unread: frozenset[int] = frozenset()  # deliveries that it never got, and so are not suspect
     reason: str = ""  # for the log and the status
     is_lost: bool = False  # it went away unexpectedly, which is reported as a problem
     loading: Loading = Loading()  # the loads that may have caused a loss

@@ -24,7 +24,7 @@ from parti_shard.ids import PartitionId
 from parti_shard.levels import SUSPECTS_LEVEL
 from parti_shard.messages.context import Core
 from parti_shard.owner.attached_worker import Worker
-from parti_shard.owner.departure import Liveness
+from parti_shard.owner.departure import Departure, Liveness
 from parti_shard.owner.evidence import Evidence
 from parti_shard.owner.gate import Gate
 from parti_shard.owner.held_partition import HeldPartition, Stage
@@ -68,11 +68,12 @@ class Suspects:
     # -- deaths
 
     def worker_lost(
-        self, worker: Worker, liveness: Liveness, preparing: list[PartitionId], now_ms: int
+        self, worker: Worker, departure: Departure, preparing: list[PartitionId], now_ms: int
     ) -> None:
         """Choose the suspects of a worker's death or silence."""
-        called = {item.partition: None for item in worker.delivered.values()}
-        if liveness is not Liveness.STOPPED:  # messages kept arriving after the cause
+        unanswered = worker.delivered.items()
+        called = {item.partition: None for n, item in unanswered if n not in departure.unread}
+        if departure.liveness is not Liveness.STOPPED:  # messages kept arriving after the cause
             called = {p: None for p in called if p in self.known or self._follows_a_death(p)}
         found = self.evidence.at_death(worker, called, preparing, now_ms)
         self._blame(worker, found, now_ms, has_hidden_work=worker.has_background_work)

@@ -1,5 +1,7 @@
 """Read-only summaries of a member's state for probes, pages, metrics and the admin API."""
 
+from collections.abc import Iterable
+
 from parti_shard.ids import MemberId, WorkerId
 from parti_shard.member.member import Member
 from parti_shard.owner.departure import Departure, Liveness
@@ -53,7 +55,11 @@ def misses_worker(member: Member) -> bool:
 
 
 def departure_of(
-    member: Member | None, worker: WorkerId, liveness: Liveness, reason: str
+    member: Member | None,
+    worker: WorkerId,
+    liveness: Liveness,
+    reason: str,
+    unread: Iterable[int] = (),
 ) -> Departure:
     """Describe a worker that goes away now. Call this before the router detaches it.
 
@@ -64,7 +70,9 @@ def departure_of(
     is_lost, loading = loading is not None, loading or Loading()
     if liveness is Liveness.SILENT:
         is_lost, loading = True, loading.without_calls()
-    return Departure(liveness=liveness, reason=reason, is_lost=is_lost, loading=loading)
+    return Departure(
+        liveness=liveness, reason=reason, is_lost=is_lost, loading=loading, unread=frozenset(unread)
+    )
 
 
 def is_ready(member: Member, each: MemberId) -> bool:
