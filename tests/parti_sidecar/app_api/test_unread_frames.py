@@ -50,6 +50,7 @@ async def suspects_after(steps):
         actions = {
             "reads": lambda: theirs.recv(1 << 16, socket.MSG_DONTWAIT),
             "dies": theirs.close,
+            "breaks": lambda: stream.connection_lost(TimeoutError()),
             "ping": lambda: stream.send_frame(FrameKind.PING),
         }
         for number, step in enumerate(steps.split()):
@@ -59,6 +60,7 @@ async def suspects_after(steps):
                 bench.send(router_fakes.send(b"x", partition=int(step), first=number + 1))
                 stream.flush()
         await asyncio.wait_for(stream.closed, 10)
+        stream.transport.abort()
     return sorted(each.partition for each in bench.router.suspects(bench.now_ms))
 
 
@@ -73,6 +75,7 @@ async def suspects_after(steps):
         ("1 reads 1 dies", [1]),
         ("1 reads dies 2", [1]),
         ("1 reads ping dies", [1]),
+        ("1 reads breaks", [1]),
         ("1 2 dies", [1]),  # nobody can tell how much was left unread
     ],
 )
