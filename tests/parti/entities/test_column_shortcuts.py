@@ -13,12 +13,13 @@ import msgspec
 import pydantic
 import pytest
 from pydantic import NegativeInt, PositiveInt
+from xxhash import xxh3_64_digest
 
 import parti
-from parti.entities._model import state
+from parti.entities._model import digests, state
 from parti.entities._model.constraints import Constraints
 from parti.entities._model.kinds import kind_for
-from parti.entities._model.newer_attributes import unset_names
+from parti.entities._model.newer_attributes import unset_among
 from parti.entities._model.unknown_fields import UnknownFields
 from parti.entities._model.values import codec, compare, decoding, owners, records
 from parti.entities._model.values.annotations import spelled
@@ -96,6 +97,10 @@ def damaged(tree, draw, rate):
     if draw.random() < rate:
         items = [("newer", 1), *reversed(items)]
     return dict(items)
+
+
+def unset_names(value):
+    return unset_among([*objects_in(value)])
 
 
 def walks(value, tree):
@@ -369,6 +374,14 @@ def releases(generator):
     return *(list[x] for x, _ in classes), lines(*classes[0]), lines(*classes[1], newer=1)
 
 
+def with_mixed_keys(tree, draw):
+    """Return a decoded plain form in which neighbours have different unknown fields."""
+    if not isinstance(tree, dict):
+        return [with_mixed_keys(x, draw) for x in tree] if isinstance(tree, list) else tree
+    names = {"newer": draw.choice(["newer", "newer", "newer too"])}
+    return {names.get(x, x): with_mixed_keys(y, draw) for x, y in tree.items()}
+
+
 def turns_after_a_rollback(hint, data, seed):
     draw, old, found = random.Random(seed), kind(hint), []
     before, unknown = old.restored(1, data)
@@ -393,10 +406,63 @@ def test_turns_after_a_rollback_save_and_refuse_the_same(seed, monkeypatch):
         classes = (x.cls for _, choices in records.places(old) for x in choices)
         for cls in filter(records.is_record, classes):  # an exact form imports them
             monkeypatch.setitem(globals(), cls.__name__, cls)
-        data = pack({"items": items, "count": 0})
+        tree = with_mixed_keys(unpack(pack(items)), random.Random(number))
+        data = pack({"items": tree, "count": 0})
         found += agreed(turns_after_a_rollback, old, data, number)
     assert {*map(type, found)} == {bytes, tuple}
     assert all(b"newer" in x for x in found if type(x) is bytes)
+
+
+def test_records_with_other_fields_are_loaded_alike(seed):
+    found = []
+    for number in range(40):
+        generator = Generator(seed * 40 + number)
+        item = simple_shape(generator, 1 + number % 3)
+        tree = unpack(pack([item.value() for _ in range(6)]))
+        tree = without_key(damaged(tree, generator.random, 0.01), "calls")
+        data = pack({"items": tree, "count": 0})
+        found.append(agreed(lambda x, y: kind(x).restored(1, y), list[item.hint], data))
+    assert {*map(type, found)} == {tuple, str}
+
+
+@dataclasses.dataclass
+class Counted:
+    n: int
+
+
+@dataclasses.dataclass
+class Hooked(Counted):
+    def __post_init__(self):
+        pass
+
+
+def test_only_a_value_with_proven_types_has_its_scalars_skipped(seed):
+    value = [Counted({"n": seed}), Counted({})]
+    for hint, exact, count in ((Counted, b"", 2), (Counted, b"form", 4), (Hooked, b"", 4)):
+        typed = owners.is_typed(kind(list[hint]).state.codecs["items"], codec.Forms(b"", exact))
+        assert len([*objects_in(value, typed=typed)]) == count
+
+
+def single_hash_of_0_15(value):
+    def without(node):
+        if isinstance(node, dict):
+            return {key: without(part) for key, part in node.items() if key not in names}
+        return [*map(without, node)] if isinstance(node, list) else node
+
+    classes, names = sorted({type(x).__name__ for x in objects_in(value)}), unset_names(value)
+    data = pack(classes) + pack(without(unpack(digests._pack_sorted(value))))
+    return xxh3_64_digest(pack({"it": data}))
+
+
+def test_the_hash_for_0_15_lacks_unset_fields_at_every_depth(seed):
+    found = []
+    for number in range(40):
+        item = simple_shape(Generator(seed * 40 + number), 1 + number % 3)
+        value = {"a": [item.value() for _ in range(4)]}
+        own = outcome(digests.one_hash, {"it": (value, records.MISSING)}, frozenset({"it"}))
+        assert own == outcome(single_hash_of_0_15, value)
+        found.append(type(own) is bytes and "calls" in unset_names(value))
+    assert sum(found) > 10
 
 
 @dataclasses.dataclass

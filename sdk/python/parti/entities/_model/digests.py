@@ -10,12 +10,13 @@ a digest has a second hash of all values. Arguments are equal if either hash is.
 
 import operator
 from collections.abc import Iterator, Mapping
+from itertools import chain
 from typing import Any, Final
 
 import msgspec
 from xxhash import xxh3_64_digest
 
-from parti.entities._model.newer_attributes import constant_defaults, unset_names
+from parti.entities._model.newer_attributes import constant_defaults, unset_among
 from parti.entities._model.values import records
 from parti.entities._model.values.compare import CONTAINERS, IMMUTABLE, SCALARS
 from parti.entities._model.values.hints import per_class
@@ -25,6 +26,7 @@ from parti.entities._model.values.plain import VALUE_ERRORS, pack, to_packable, 
 SINGLE: Final = b"py"  # the form with one hash
 DOUBLE: Final = b"pp"  # the form with two
 _HASH_BYTES: Final = 8
+_NESTED: Final = frozenset({dict, list})
 _CLASS, _SET, _DICT, _EXTRA, _UNSET = range(5)  # keys that no field can have
 
 _pack_sorted: Final = msgspec.msgpack.Encoder(enc_hook=to_packable, order="sorted").encode
@@ -57,12 +59,6 @@ def _split(digest: bytes) -> tuple[bytes, tuple[bytes, ...]]:
     return rest, (last,)
 
 
-def needs_one_hash(hint: Any) -> bool:
-    """Return whether an annotation accepts only scalars, and lists and tuples of them."""
-    choices = (option for _, options in records.places(hint) for option in options)
-    return all(x.cls in IMMUTABLE or (x.cls in (list, tuple) and x.args) for x in choices)
-
-
 def sent_fields(value: Any, sent: Any) -> Iterator[tuple[tuple[int, str], bool]]:
     """Yield the fields of a decoded value, each with whether its plain form `sent` has it."""
     for one, node in in_plain(value, sent, saved=True):
@@ -70,13 +66,16 @@ def sent_fields(value: Any, sent: Any) -> Iterator[tuple[tuple[int, str], bool]]
             yield (id(one), name), field.key in node
 
 
-def two_hashes(arguments: Named, absent: Absent) -> bytes:
-    """Return the hash of what the caller has set, followed by that of all values."""
+def two_hashes(arguments: Named, absent: Absent) -> tuple[bytes, bool]:
+    """Return the hash of what the caller has set, followed by that of all values.
+
+    Also returns whether every equal retry of these arguments has the same `one_hash`.
+    """
     whole = _Describer(absent, only_set=False)
     of_all = whole.hash(arguments)
     if not whole.has_unset:
-        return of_all * 2
-    return _Describer(absent, only_set=True).hash(arguments) + of_all
+        return of_all * 2, not whole.has_unsorted_set
+    return _Describer(absent, only_set=True).hash(arguments) + of_all, False
 
 
 def one_hash(arguments: Named, with_records: frozenset[str] = frozenset()) -> bytes:
@@ -86,13 +85,6 @@ def one_hash(arguments: Named, with_records: frozenset[str] = frozenset()) -> by
         if (data := _pack_sorted(value)) != _encoded_default(default):
             values[name] = _without_defaults(value, data) if name in with_records else data
     return xxh3_64_digest(_pack_sorted(values))
-
-
-def has_stable_single_hash(arguments: Named, absent: Absent) -> bool:
-    """Return whether every equal retry of these arguments has the same `one_hash`."""
-    describer = _Describer(absent, only_set=False)
-    describer.hash(arguments)
-    return not (describer.has_unset or describer.has_unsorted_set)
 
 
 class _Describer:
@@ -118,6 +110,8 @@ class _Describer:
         cls = type(value)
         if cls in IMMUTABLE:
             return value
+        if cls is list:
+            return [x if type(x) in IMMUTABLE else self.tree(x) for x in value]
         if records.fields(cls) is not None:
             return self._record(value)
         if isinstance(value, Mapping):
@@ -132,24 +126,26 @@ class _Describer:
         cls, was_in_model = type(record), self._in_model
         is_model = records.is_model(cls)
         self._in_model |= is_model
+        absent, only_set = self._absent, self._only_set
+        given = record.model_fields_set if is_model else ()
         tree: dict[Any, Any] = {_CLASS: cls.__name__}
         for name, key, defaults in _fields(cls):
             value = getattr(record, name, None)
-            data = pack(self._field(record, name, value) if is_model else self.tree(value))
-            if data == defaults[self._only_set]:
+            if type(value) in IMMUTABLE:
+                data = pack(value)
+            else:
+                data = pack(self._field(record, name, value) if is_model else self.tree(value))
+            if data == defaults[only_set]:
                 continue
-            if name not in record.model_fields_set if is_model else self._lacked(record, name):
+            if name not in given if is_model else absent and (id(record), name) in absent:
                 self.has_unset = True
-                if self._only_set and not _may_be_edited(value):
+                if only_set and not _may_be_edited(value):
                     continue
             tree[key] = data
         if is_model and record.model_extra:
             tree[_EXTRA] = self.tree(record.model_extra)
         self._in_model = was_in_model
         return tree
-
-    def _lacked(self, record: Any, name: str) -> bool:
-        return (id(record), name) in self._absent
 
     def _field(self, model: Any, name: str, value: Any) -> Any:
         try:
@@ -198,11 +194,15 @@ def _encoded_default(default: Any) -> bytes:
 
 def _without_defaults(value: Any, data: bytes) -> bytes:
     """Return a value's encoding with the names of its classes, and without unset attributes."""
-
-    def without(node: Any) -> Any:
-        if isinstance(node, dict):
-            return {key: without(part) for key, part in node.items() if key not in names}
-        return [*map(without, node)] if isinstance(node, list) else node
-
-    classes, names = sorted({type(one).__name__ for one in objects_in(value)}), unset_names(value)
-    return pack(classes) + pack(without(unpack(data)))
+    objects, tree = [*objects_in(value)], unpack(data)
+    names = unset_among(objects)
+    level = [tree] if names else []  # the nodes at one depth
+    while level:
+        maps = [x for x in level if type(x) is dict]
+        lists = [x for x in level if type(x) is list]
+        for node in maps:
+            for name in names:
+                node.pop(name, None)
+        parts = chain(*lists, *map(dict.values, maps))
+        level = [x for x in parts if type(x) in _NESTED]
+    return pack(sorted({cls.__name__ for cls in {*map(type, objects)}})) + pack(tree)

@@ -25,14 +25,14 @@ from parti.entities._model.wire import NewerArgumentsError
 
 def at_defaults(value: Any) -> bytes:
     """Return the encoded names of the attributes that no object of a value has set, if any."""
-    return pack(sorted(names)) if (names := unset_names(value)) else b""
+    return pack(sorted(names)) if (names := unset_among([*objects_in(value)])) else b""
 
 
-def unset_names(value: Any) -> set[str]:
-    """Return the keys of the fields that have their constant default throughout a value."""
+def unset_among(objects: Column) -> set[str]:
+    """Return the keys of the fields that have their constant default in all records and dicts."""
     unset: set[str] = set()
     given: set[Any] = set()
-    for alike in by_class([*objects_in(value)]):
+    for alike in by_class(objects):
         if isinstance(alike[0], dict):
             given.update(*alike)
             continue

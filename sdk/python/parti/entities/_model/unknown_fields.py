@@ -10,7 +10,7 @@ from parti.entities._model.maps import EntryMark
 from parti.entities._model.state import StateCodec, Values
 from parti.entities._model.values.codec import Codec, Forms
 from parti.entities._model.values.located import objects_in
-from parti.entities._model.values.owners import HasDefault, Owners
+from parti.entities._model.values.owners import HasDefault, Owners, is_typed
 from parti.entities._model.values.plain import pack
 from parti.entities._model.values.unions import names_in
 
@@ -47,10 +47,11 @@ class _Walked(NamedTuple):
 
     value: object
     objects: list[object]
+    typed: bool  # it has exactly its annotated types
 
 
-def _walked(value: object) -> _Walked:
-    return _Walked(value, [*objects_in(value)])
+def _walked(value: object, *, typed: bool = False) -> _Walked:
+    return _Walked(value, [*objects_in(value, typed=typed)], typed)
 
 
 class UnknownFields:
@@ -74,11 +75,14 @@ class UnknownFields:
         self._noted: dict[str, Noted] = {}
         if nested := [name for name in self._stored if name in codec.codecs]:
             self.knows_objects = True
-            objects = {name: self._owners.add(values[name]) for name in codec.codecs}
             before = saved_fields.split(state, codec.name)
+            typed = {x: is_typed(one, before[x]) for x, one in codec.codecs.items()}
+            objects = {x: self._owners.add(values[x], typed=typed[x]) for x in codec.codecs}
             for x in nested:
                 stored = self._stored[x]
-                is_owned = self._owners.note(codec.codecs[x], values[x], stored, before[x].plain)
+                is_owned = self._owners.note(
+                    codec.codecs[x], values[x], stored, before[x].plain, typed=typed[x]
+                )
                 self._noted[x] = Noted(stored, before[x], objects[x], is_owned)
         self._fetched: list[Noted] = []  # the entries of maps
         self._entries: list[object] = []  # what the turn has written to logs and maps
@@ -125,7 +129,7 @@ class UnknownFields:
         forms = saved_fields.split(state, self._codec.name)
         kept = {name: one for name, one in self._stored.items() if name not in codecs}
         if self.knows_objects:
-            fields = {name: _walked(values[name]) for name in codecs}
+            fields = {x: _walked(values[x], typed=is_typed(codecs[x], forms[x])) for x in codecs}
             left = [*objects_in([self._entries, self.in_maps])]
             left += chain.from_iterable(one.objects for one in fields.values())
             if replaced := self._owners.replaced(left, self.has_default):
@@ -162,10 +166,10 @@ class UnknownFields:
 
     def _with_owned(self, codec: Codec, walked: _Walked, forms: Forms) -> Forms | None:
         """Return a value's forms with the unknown fields of its objects, if they have any."""
-        value, objects = walked
+        value, objects, typed = walked
         if not (owners := self._owners.among(objects)):
             return None
-        plain = self._owners.into_plain(value, forms.plain)
+        plain = self._owners.into_plain(value, forms.plain, typed=typed)
         # With its unknown fields, a member of a union may look like another, so name its class.
         members = codec.unions.names.union(*map(names_in, self._tables))
         is_member = any(cls.__name__ in members for cls in {*map(type, owners)})

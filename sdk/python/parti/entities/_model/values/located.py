@@ -15,20 +15,22 @@ from parti.entities._model.values import compare, exact, records
 from parti.entities._model.values.compare import CONTAINERS, DICTS, IMMUTABLE, Column, has_repeats
 from parti.entities._model.values.decoding import SAVED
 from parti.entities._model.values.exact_types import all_of_types
-from parti.entities._model.values.hints import per_class
+from parti.entities._model.values.hints import cached, per_class
 from parti.entities._model.values.plain import VALUE_ERRORS, pack, unpack
 
 Pair = tuple[Any, Any]  # a part of a value, and its node in an encoding
 Found = Iterator[Iterable[Any]] | None  # what a walk yields for each value; None if nothing at all
 
 _NOTHING: Final[Iterator[tuple[()]]] = repeat(())
+_COLLECTIONS: Final = frozenset({list, tuple, deque, set, frozenset})
 _flat: Final = chain.from_iterable
 
 
-def in_plain(value: Any, node: Any, *, saved: bool = False) -> Iterator[Pair]:
+def in_plain(value: Any, node: Any, *, saved: bool = False, typed: bool = False) -> Iterator[Pair]:
     """Yield each record and dict of a value with its map in a plain form, outer ones first.
 
-    With `saved`, the value was decoded from this form, so its sets may have another order.
+    With `saved`, the value was decoded from this form, so its sets may have another order. With
+    `typed`, it is known to have exactly its annotated types, so fields of scalars are skipped.
     """
     declared, parts = records.fields(type(value)), []
     if getattr(value, "__pydantic_root_model__", False):
@@ -47,16 +49,16 @@ def in_plain(value: Any, node: Any, *, saved: bool = False) -> Iterator[Pair]:
         if _has_own_keys(value, node):
             yield value, node
         parts = _items(value, node)
-    yield from _in_parts(parts, saved=saved)
+    yield from _in_parts(parts, saved=saved, typed=typed)
 
 
-def _in_parts(parts: list[Pair], *, saved: bool) -> Iterator[Pair]:
+def _in_parts(parts: list[Pair], *, saved: bool, typed: bool) -> Iterator[Pair]:
+    walk = functools.partial(in_plain, saved=saved, typed=typed)
     if len(parts) >= compare.COLUMN_ITEMS_MIN:
-        walk = _Columns(functools.partial(in_plain, saved=saved))
-        if found := walk.of_all([*map(itemgetter(0), parts)], map(itemgetter(1), parts)):
+        columns = _Columns(walk, typed)
+        if found := columns.of_all([*map(itemgetter(0), parts)], map(itemgetter(1), parts)):
             return found
-    nested = [in_plain(x, y, saved=saved) for x, y in parts if isinstance(y, dict | list | tuple)]
-    return _flat(nested)
+    return _flat([walk(x, y) for x, y in parts if isinstance(y, dict | list | tuple)])
 
 
 def in_exact(value: Any, node: Any, *, saved: bool = False) -> Iterator[Pair]:
@@ -79,8 +81,8 @@ def in_exact(value: Any, node: Any, *, saved: bool = False) -> Iterator[Pair]:
             yield from in_exact(part, inner, saved=saved)
 
 
-def objects_in(value: Any) -> Iterator[Any]:
-    """Yield each record and dict of a value, outer ones first."""
+def objects_in(value: Any, *, typed: bool = False) -> Iterator[Any]:
+    """Yield each record and dict of a value, outer ones first. `typed` is as for `in_plain`."""
     parts: Collection[Any] = ()
     if (declared := records.fields(type(value))) is not None:
         yield value
@@ -90,18 +92,21 @@ def objects_in(value: Any) -> Iterator[Any]:
         parts = (*value, *value.values())
     elif isinstance(value, CONTAINERS):
         parts = (*value, *value.values()) if isinstance(value, DICTS) else value
-    if len(parts) >= compare.COLUMN_ITEMS_MIN and (found := _Columns(objects_in).of_all([*parts])):
-        yield from found
-        return
+    if len(parts) >= compare.COLUMN_ITEMS_MIN:
+        columns = _Columns(functools.partial(objects_in, typed=typed), typed)
+        if found := columns.of_all([*parts]):
+            yield from found
+            return
     for part in parts:
         if type(part) not in (str, int, float):
-            yield from objects_in(part)
+            yield from objects_in(part, typed=typed)
 
 
 class _Columns(NamedTuple):
     """Follows the steps of `objects_in`, or with nodes those of `in_plain`, for many values."""
 
     walk: Callable[..., Iterator[Any]]  # that function, for the values whose layout is unusual
+    typed: bool
     outer: tuple[type, ...] = ()  # the classes that enclose the values
 
     def of_all(self, values: Column, nodes: Iterable[Any] | None = None) -> Iterator[Any] | None:
@@ -125,12 +130,16 @@ class _Columns(NamedTuple):
 
     def _of_alike(self, values: Column, nodes: Column | None) -> Found:
         cls = type(values[0])
+        if cls in _COLLECTIONS and not any(map(_has_parts, {*map(type, _flat(values))})):
+            return None
         if not self._is_usual(values, nodes):
             return map(self.walk, values) if nodes is None else map(self.walk, values, nodes)
         inner, parts = self._replace(outer=(*self.outer, cls)), []
         own: Iterable[Any] | None  # the nodes of a column of parts
         if (declared := records.fields(cls)) is not None:
             for name, field in declared.items():
+                if self.typed and has_only_scalars(field.hint):
+                    continue
                 own = nodes and map(dict.get, nodes, repeat(field.key))
                 parts.append(inner.of_each([*map(attrgetter(name), values)], own))
         elif cls is dict:
@@ -150,8 +159,6 @@ class _Columns(NamedTuple):
             is_custom = getattr(cls, "__pydantic_root_model__", False) or _serialized_fields(cls)
             is_recursive = cls in self.outer  # a cycle would double the columns at each depth
             return not (is_custom or is_recursive) and all_of_types(nodes or (), frozenset({dict}))
-        if cls in (set, frozenset):
-            return all_of_types(_flat(values), IMMUTABLE)
         if cls not in (dict, list, tuple, deque) or has_repeats(values):
             return False
         if nodes is None:
@@ -161,6 +168,13 @@ class _Columns(NamedTuple):
         if cls is dict:
             return all(map(ge, map(dict.keys, nodes), map(dict.keys, values)))
         return [*map(len, nodes)] == [*map(len, values)]
+
+
+@cached
+def has_only_scalars(hint: Any) -> bool:
+    """Return whether an annotation accepts only scalars, and lists and tuples of them."""
+    choices = (option for _, options in records.places(hint) for option in options)
+    return all(x.cls in IMMUTABLE or (x.cls in (list, tuple) and x.args) for x in choices)
 
 
 @per_class

@@ -9,7 +9,7 @@ as code does that makes an object's successor. So `replaced` reports both. A fie
 default of the code that declares it holds nothing, because that code reads the same without it.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from collections.abc import Set as AbstractSet
 from dataclasses import is_dataclass
 from itertools import compress, filterfalse
@@ -20,7 +20,7 @@ from msgspec import Struct
 from parti.entities._model.values import exact, records
 from parti.entities._model.values.codec import Codec, Forms
 from parti.entities._model.values.hints import cached, per_class
-from parti.entities._model.values.located import in_exact, in_plain, objects_in
+from parti.entities._model.values.located import Pair, in_exact, in_plain, objects_in
 from parti.entities._model.values.plain import pack, unpack
 
 type Fields = dict[Any, Any]  # the keys and the decoded encodings of one object's unknown fields
@@ -44,25 +44,29 @@ class Owners:
         self._exact: dict[int, _Exact] = {}
         self._before: dict[int, Any] = {}  # the records and dicts that the turn did not construct
 
-    def add(self, value: Any) -> list[Any]:
+    def add(self, value: Any, *, typed: bool = False) -> list[Any]:
         """Note and return the objects within a value that the turn has got."""
-        objects = [*objects_in(value)]
+        objects = [*objects_in(value, typed=typed)]
         self._before.update(zip(map(id, objects), objects, strict=True))
         return objects
 
-    def note(self, codec: Codec, value: Any, saved: Forms, known: bytes) -> bool:
+    def note(
+        self, codec: Codec, value: Any, saved: Forms, known: bytes, *, typed: bool = False
+    ) -> bool:
         """Note the unknown fields in the forms from which a value was decoded.
 
         Returns whether they are all that `known`, the value's own plain form, lacks.
         """
         tree = unpack(saved.plain)
         can_remove = not saved.exact and _has_fixed_places(codec.hint)
-        for owner, node in [*in_plain(value, tree, saved=True)]:
-            if found := undeclared(owner, node):
-                can_remove &= id(owner) not in self._plain  # it keeps the fields of only one place
-                self._plain[id(owner)] = found
-                for key in found if can_remove else ():
-                    del node[key]
+        plain = self._plain
+        for owner, node, keys in _with_undeclared(
+            [*in_plain(value, tree, saved=True, typed=typed)]
+        ):
+            can_remove &= (at := id(owner)) not in plain  # it keeps the fields of only one place
+            found = plain[at] = {}
+            for key in keys:
+                found[key] = node.pop(key) if can_remove else node[key]
         if saved.exact:
             self._note_exact(value, saved.exact)
         if can_remove and pack(tree) == known:
@@ -82,6 +86,8 @@ class Owners:
 
         That is an owner which `objects` lack, while they have a new object of its class.
         """
+        if all(map(self._before.__contains__, map(id, objects))):
+            return None
         present = dict(zip(map(id, objects), objects, strict=True))
         constructed = {type(present[at]) for at in filterfalse(self._before.__contains__, present)}
         for at in filterfalse(present.__contains__, self._plain):
@@ -117,10 +123,10 @@ class Owners:
         """Return whether the unknown fields of any of these owners were saved in an exact form."""
         return bool(self._exact) and not self._exact.keys().isdisjoint(map(id, owners))
 
-    def into_plain(self, value: Any, form: bytes) -> bytes:
+    def into_plain(self, value: Any, form: bytes, *, typed: bool = False) -> bytes:
         """Return a value's plain form with the unknown fields of its objects."""
         tree = unpack(form)
-        for owner, node in [*in_plain(value, tree)]:
+        for owner, node in [*in_plain(value, tree, typed=typed)]:
             if unknown := self._plain.get(id(owner)):
                 for key in unknown:
                     node.setdefault(key, unknown[key])
@@ -136,6 +142,15 @@ class Owners:
                 if plain:
                     node["p"] = plain
         return pack(tree)
+
+
+def is_typed(codec: Codec, own: Forms) -> bool:
+    """Return whether a value for which this code wrote these forms has exactly the annotated types.
+
+    Without an exact form it equals its decoded copy, and no hook has had a part in that. The
+    subclasses of `Codec` also keep values that do not fit.
+    """
+    return type(codec) is Codec and codec.is_ordinary is not None and not own.exact
 
 
 def _as_exact(plain: Fields) -> _Exact:
@@ -164,6 +179,17 @@ def _content(node: Any) -> Any:
     return {key: _content(part) for key, part in parts.items()}
 
 
+def _with_undeclared(pairs: list[Pair]) -> Iterator[tuple[Any, Fields, list[Any]]]:
+    """Yield each object whose map has keys that it does not hold, with that map and those keys."""
+    cls, saved_keys, keys = None, None, []
+    for owner, node in pairs:
+        if type(owner) is not cls or [*node] != saved_keys:  # neighbours are mostly alike
+            cls = type(owner) if _encodes_only_fields(type(owner)) else None
+            saved_keys, keys = [*node], [*undeclared(owner, node)]
+        if keys:
+            yield owner, node, keys
+
+
 def undeclared(owner: Any, saved: dict[Any, Any]) -> dict[Any, Any]:
     """Return the items of an object's encoded map that the object does not hold."""
     is_dict = isinstance(owner, dict)
@@ -182,4 +208,5 @@ def undeclared(owner: Any, saved: dict[Any, Any]) -> dict[Any, Any]:
 def _encodes_only_fields(cls: Any) -> bool:
     """Return whether a class is a dataclass that declares nothing but fields."""
     declared = records.fields(cls) or {}
-    return is_dataclass(cls) and cls.__dataclass_fields__.keys() == declared.keys()
+    is_plain = not issubclass(cls, dict) and is_dataclass(cls)
+    return is_plain and cls.__dataclass_fields__.keys() == declared.keys()
