@@ -124,8 +124,8 @@ class Step:
         if self._old.step:
             self._old.step.check_moved(names, was, now)
 
-    def state(self, version: int, data: bytes, key: str) -> Values:
-        """Return this version's fields for a state that an earlier version has saved."""
+    def state(self, version: int, data: bytes, key: str) -> bytes:
+        """Return this version's state for one that an earlier version has saved."""
         self._check_covered(version)
         old, new = self._old, self._new
         with self.conversion.reading_old():
@@ -148,14 +148,17 @@ class Step:
         inspect_old(self.conversion, Inspected(new, given))
         defaults = new.state.defaults()
         default = {**defaults, "key": key}.get
-        draft = self.conversion.draft(
+        draft = self.conversion.drafts(
             new.name, given, (STATE, STATE), lambda name: default(name, records.MISSING)
-        )
+        )(given)
         if self._of_state:
             self.conversion.fill(self._of_state, _detached(old.cls, key, given), draft)
             vars(draft).pop("key", None)
         check_assigned(new.name, vars(draft), given, new.fields)
-        return {x: _checked(new.state.codecs[x], y) for x, y in (defaults | vars(draft)).items()}
+        values = defaults | vars(draft)
+        if not (is_ordinary := new.state.is_ordinary(values)):
+            values = {x: _checked(new.state.codecs[x], y) for x, y in values.items()}
+        return new.state.encode(values, loaded=True, is_ordinary=is_ordinary)
 
     def entry(self, field: LogField, entry: Entry) -> Any:
         """Return the converted value of an entry that an earlier version has saved.

@@ -21,10 +21,10 @@ class Draft:
     __slots__ = ("__dict__", "_parti_default", "_parti_title")
 
     def __init__(self, title: str, values: Values, default: Callable[[str], Any]) -> None:
-        """`default` returns the default of a field that is new, and MISSING for other names."""
+        """Takes `values` over. `default` returns a new field's default, and otherwise MISSING."""
         self._parti_title = title
         self._parti_default = default
-        vars(self).update(values)
+        self.__dict__ = values
 
     def __getattr__(self, name: str) -> Any:
         value = records.MISSING if name.startswith("__") else self._parti_default(name)

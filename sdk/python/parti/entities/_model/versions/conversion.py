@@ -13,7 +13,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from enum import Enum, Flag
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from parti.entities._model.values import exact, records
 from parti.entities._model.values.compare import CONTAINERS, DICTS, SCALARS
@@ -27,6 +27,8 @@ from parti.entities._model.versions.functions import CONVERT, Function
 from parti.entities._model.versions.modules import likeness, nearest
 from parti.entities._model.versions.shapes import Choice, Type, parsed
 
+_NONE_UNSET: Final[AbstractSet[str]] = frozenset()
+
 
 class Compared(NamedTuple):
     """How the values of an annotation differ from those of its predecessor."""
@@ -35,6 +37,17 @@ class Compared(NamedTuple):
     # Whether a class that the old values can hold has a `converts` function.
     has_function: bool = False
     is_convertible: bool = True
+
+
+class _Route(NamedTuple):
+    """What the conversions of all records of one class have in common."""
+
+    names: Collection[str]
+    is_model: bool
+    target: Any
+    fields: frozenset[str]  # those of the target
+    function: Function | None
+    draft: Callable[[Values], Draft] | None  # None without a function
 
 
 class Conversion:
@@ -46,6 +59,7 @@ class Conversion:
         self._old_classes, self._new_classes = _by_name(old), _by_name(new)
         self._functions: dict[type, Function] = {}
         self._as_they_are = {*SCALARS}  # the classes met so far whose values `convert` returns
+        self._routes: dict[type, _Route] = {}  # for the records met so far
         self._becomes: dict[str, Type] = {}
         self._comparison = Comparison(old.shape, new.shape, self._becomes)
         self._twin: Callable[[Any], Any] = functools.cache(self._find_twin)
@@ -129,8 +143,17 @@ class Conversion:
         cls = type(value)
         if cls in self._as_they_are:
             return value
+        if cls is list and self._as_they_are.issuperset(map(type, value)):
+            return [*value] if copies else value
+        if route := self._routes.get(cls):
+            return self._record(value, route, copies=copies)
+        return self._other(value, copies=copies)
+
+    def _other(self, value: Any, *, copies: bool) -> Any:
+        cls = type(value)
         if cls is dict and SCALARS.issuperset(map(type, value)):  # such as a record's fields
-            return self._values(value, copies=copies)
+            new = {**value}
+            return new if self._convert_values(new, copies=copies) or copies else value
         function = self._functions.get(cls)
         if function and not function.fills:
             return self.convert(self.run(function.call, value), copies=False)
@@ -138,7 +161,8 @@ class Conversion:
         if isinstance(value, Enum):
             return value if target is cls else _same_member(value, target)
         if (names := building.field_names(cls)) is not None:
-            return self._record(value, names, target, copies=copies)
+            route = self._routes[cls] = self._route(cls, names, target)
+            return self._record(value, route, copies=copies)
         if isinstance(value, CONTAINERS):
             return self._container(value, target, copies=copies)
         if target is not cls:
@@ -146,57 +170,74 @@ class Conversion:
         self._as_they_are.add(cls)
         return value
 
-    def _values(self, old: dict[Any, Any], *, copies: bool) -> dict[Any, Any]:
-        """Convert a dict whose keys stay as they are."""
-        new, known = {**old}, self._as_they_are
-        if known.issuperset(map(type, old.values())):
-            return new if copies else old
-        for key, item in old.items():
-            if type(item) not in known:
-                new[key] = self.convert(item, copies=copies)
-        return new if copies or any(map(operator.is_not, new.values(), old.values())) else old
+    def _convert_values(self, values: dict[Any, Any], *, copies: bool) -> bool:
+        """Convert the values of a dict in place, and return whether any is another object now."""
+        known, has_changed = self._as_they_are, False
+        for key, item in values.items():
+            if type(item) not in known and (new := self.convert(item, copies=copies)) is not item:
+                values[key], has_changed = new, True
+        return has_changed
 
-    def draft(
-        self, title: str, values: Values, names: tuple[str, str], default: Callable[[str], Any]
-    ) -> Draft:
-        """Return the argument `new` for a function, filled with the old values that still fit.
+    def drafts(
+        self,
+        title: str,
+        fields: Collection[str],
+        names: tuple[str, str],
+        default: Callable[[str], Any],
+    ) -> Callable[[Values], Draft]:
+        """Return what creates the argument `new` of a function, with the old values that still fit.
 
-        `names` has the name of the class in the old shape and in the new one.
+        `fields` are the old ones. `names` has the class's name in the old shape and in the new one.
         """
-        kept = self._values({x: values[x] for x in self.kept(*names) if x in values}, copies=True)
-        return Draft(title, kept, lambda name: records.MISSING if name in values else default(name))
+        kept = [x for x in self.kept(*names) if x in fields]
+
+        def default_if_new(name: str) -> Any:
+            return records.MISSING if name in fields else default(name)
+
+        def draft(old: Values) -> Draft:
+            self._convert_values(values := {x: old[x] for x in kept}, copies=True)
+            return Draft(title, values, default_if_new)
+
+        return draft
 
     def fill(self, function: Function, old: Any, new: Draft) -> None:
         """Let a function assign to `new`. It may assign old objects, which are then converted."""
         if self.run(function.call, old, new) not in (None, new):
             text = "assign to `new`, or remove that parameter"
             raise TypeError(f"{function.call.__name__} takes `new` and returns an object: {text}")
-        vars(new).update(self._values(vars(new), copies=False))
+        self._convert_values(vars(new), copies=False)
 
-    def _record(self, old: Any, names: Collection[str], target: Any, *, copies: bool) -> Any:
-        cls = type(old)
+    def _route(self, cls: type, names: Collection[str], target: Any) -> _Route:
+        draft = None
+        if function := self._functions.get(cls):
+            pair = self.old.names[cls], self.new.names[target]
+            draft = self.drafts(
+                pair[1], names, pair, functools.partial(building.default_of, target)
+            )
+        fields = building.field_set(target)
+        return _Route(names, records.is_model(cls), target, fields, function, draft)
+
+    def _record(self, old: Any, route: _Route, *, copies: bool) -> Any:
+        names, is_model, target, fields, function, draft = route
         has_only_fields = building.has_only_fields(old)
         given = {**vars(old)} if has_only_fields else {name: getattr(old, name) for name in names}
-        unset: AbstractSet[str] = frozenset()
-        declared, gained = {}, {}
-        if records.is_model(cls):
+        unset, declared, gained = _NONE_UNSET, {}, {}
+        if is_model:
             unset = given.keys() - old.model_fields_set
             declared = building.declared_extras(old, target)
             gained = {name: self.convert(old.model_extra[key]) for key, name in declared.items()}
-        if function := self._functions.get(cls):
-            pair = self.old.names[cls], self.new.names[target]
-            new = self.draft(pair[1], given, pair, functools.partial(building.default_of, target))
-            vars(new).update(gained)
-            values = vars(new)
+        if function and draft:
+            values = vars(new := draft(given))
+            values.update(gained)
             before = {name: values.get(name) for name in unset}
             self.fill(function, old, new)
-            unset = {name for name in unset if values.get(name) is before[name]}
+            unset = unset and {name for name in unset if values.get(name) is before[name]}
         else:
-            values = self._values(given, copies=copies)
-            if values is given and target is cls:
+            values = {**given}
+            if not (self._convert_values(values, copies=copies) or copies) and target is type(old):
                 return old
-            values = values | gained
-        fields, private = building.field_set(target), {}
+            values.update(gained)
+        private = {}
         if not (fields.issuperset(values) and values.keys() >= given.keys()):
             private = {x: values.pop(x) for x in [*values] if x.startswith("_") and x not in fields}
             check_assigned(target.__name__, values, given, fields)
