@@ -88,6 +88,19 @@ async def test_every_read_rejects_a_server_that_was_demoted_behind_a_pooler():
                 await read
 
 
+async def test_a_direct_connection_parses_each_statement_once(postgres):
+    async def prepared(session):
+        query = "SELECT statement FROM pg_prepared_statements"
+        return [re.search(r"parti_\w+", x)[0] for (x,) in await session.connection.fetch(query)]
+
+    async with opened(postgres.fresh_url()) as store:
+        for _ in range(2):
+            await store.commit([WRITE])
+            await store.load([("K", "a")])
+            await store.keeps_any(bytes(16))  # a kept plan could scan a table that has grown
+        assert sorted(await store._pool.run(prepared)) == ["parti_load", "parti_run_commit"]
+
+
 async def test_a_pooler_in_transaction_mode_keeps_no_session_state(postgres):
     with through_pgbouncer(postgres.fresh_url(), pool_size=1) as url:
         other_client = ("psql", "-XAt", "-c", SESSION_STATE, url.partition("&")[0])
