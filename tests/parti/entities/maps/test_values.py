@@ -48,6 +48,20 @@ async def test_a_changed_time_zone_is_saved_although_the_plain_form_is_equal(scr
     assert (await script.all("items"))["a"].at.tzinfo == BERLIN
 
 
+@pytest.mark.parametrize("hint", [list[float], list[float | set[int]]])
+async def test_the_changed_sign_of_a_zero_is_saved(hint):
+    class Floats(Scripted):
+        floats: parti.Map[str, hint]
+
+    async def negate(entity):
+        (await entity.floats.get("a"))[0] *= -1
+
+    async with Sandbox(Floats, partitions=1) as box:
+        await Script(box).put("floats", {"a": [0.0]})
+        await Script(box).turn(negate)
+        assert str(await Script(box).all("floats")) == "{'a': [-0.0]}"
+
+
 async def test_values_that_are_only_read_or_assigned_again_are_not_written(script, store):
     await script.put("items", {"a": Item(), "b": Item(Item().at.astimezone(BERLIN))})
     store.calls.clear()

@@ -16,7 +16,9 @@ from parti.entities._model.newer_attributes import has_computed_default
 from parti.entities._model.state import StateCodec
 from parti.entities._model.unknown_fields import Noted, UnknownFields
 from parti.entities._model.values import records
+from parti.entities._model.values.compare import Comparison
 from parti.entities._model.values.hints import bare
+from parti.entities._model.values.plain import VALUE_ERRORS
 
 _NOT_A_DICT: Final = "a map's entries are in the database, so await its `get`, `page` or `count`"
 
@@ -148,7 +150,12 @@ class MapField(LogField):
 
         It is encoded fully, because its plain form hides some changes, such as a time zone's.
         """
-        return self.state_of(value) == state or self._codec.matches({self.name: value}, state)
+        if self.state_of(value) == state:
+            return True
+        try:
+            return Comparison(signs=True).same([value], [self.value_in(state)])
+        except VALUE_ERRORS:
+            return False
 
     def state_of(self, value: object) -> bytes:
         """Return this code's encoding of a value, which validators cannot refuse."""
