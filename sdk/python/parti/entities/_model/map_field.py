@@ -11,6 +11,7 @@ from parti.entities import _limits as limits
 from parti.entities._model import activity
 from parti.entities._model.log_field import LogField
 from parti.entities._model.logs import Entry
+from parti.entities._model.map_edits import EditFinder
 from parti.entities._model.maps import EntryMark, KeyRange, LogsAndMaps, checked_key
 from parti.entities._model.newer_attributes import has_computed_default
 from parti.entities._model.state import StateCodec
@@ -129,8 +130,8 @@ class MapField(LogField):
             values = {self.name: self.read_older(self, entry)}
             state = self._codec.encode(values, loaded=True)
             return values[self.name], state, b""
-        state, unknown = self.loader.load(entry.data, self._upgrade(entry.version))
-        return self._codec.decode(state)[self.name], state, unknown
+        values, state, unknown = self.loader.load_values(entry.data, self._upgrade(entry.version))
+        return values[self.name], state, unknown
 
     def may_be_computed(self, entry: Entry, state: bytes) -> bool:
         """Return whether `load` may have added a default that the next read would compute again."""
@@ -145,7 +146,21 @@ class MapField(LogField):
         """Return an older entry in this version. A conversion leaves no unknown data."""
         return self._codec.saved_form(self.load(entry)[1])
 
-    def is_unchanged(self, value: object, state: bytes) -> bool:
+    def edited(self, fetched: dict[str, _Fetched]) -> set[str]:
+        """Return the keys of the values that were changed in place."""
+        values, states = [x.value for x in fetched.values()], [x.state for x in fetched.values()]
+        verdicts = zip(fetched, values, states, self._edits.verdicts(values, states), strict=True)
+        return {
+            key
+            for key, value, state, is_edited in verdicts
+            if is_edited or (is_edited is None and not self._is_unchanged(value, state))
+        }
+
+    @cached_property
+    def _edits(self) -> EditFinder:
+        return EditFinder(self._codec)
+
+    def _is_unchanged(self, value: object, state: bytes) -> bool:
         """Return whether a value is still the one that `load` has returned with this encoding.
 
         It is encoded fully, because its plain form hides some changes, such as a time zone's.
@@ -206,9 +221,10 @@ class OpenMap:
     async def get_many(self, maps: LogsAndMaps, keys: list[str]) -> dict[str, Any]:
         values, changed = self.values, self.changed
         wanted = [key for key in keys if key not in values and key not in changed]
-        for key, entry in (await maps.look_up(self.own.name, wanted)).items():
+        rows, turn = await maps.look_up(self.own.name, wanted), activity.current()
+        for key, entry in rows.items():
             if entry is not None and key not in values and key not in changed:
-                values[key] = self._fetch(maps, key, entry)
+                values[key] = self._fetch(turn, maps, key, entry)
         return {key: values[key] for key in keys if key in values}
 
     async def page(self, maps: LogsAndMaps, wanted: KeyRange) -> dict[str, Any]:
@@ -222,7 +238,7 @@ class OpenMap:
 
     def is_edited(self) -> bool:
         """Return whether a shared method has changed a value in place."""
-        return not all(self.own.is_unchanged(x.value, x.state) for x in self.fetched.values())
+        return bool(self.own.edited(self.fetched))
 
     def fetch_replaced(self, maps: LogsAndMaps) -> None:
         """Note the unknown data of the entries that a turn has replaced without reading them."""
@@ -230,28 +246,32 @@ class OpenMap:
         for key in self.changed.keys() & self.values.keys() - self.fetched.keys():
             if (entry := found[key]) is not None:
                 with contextlib.suppress(Exception):  # an unreadable entry can be replaced
-                    self._fetch(maps, key, entry)
+                    self._fetch(activity.current(), maps, key, entry)
 
     def changes(self, unknown: UnknownFields | None) -> dict[str, bytes | None]:
         """Return the data of each entry that a turn has changed, also in place."""
-        own = self.own
-        changes: dict[str, bytes | None] = {x: None for x, y in self.changed.items() if not y}
+        own, changed = self.own, self.changed
+        changes: dict[str, bytes | None] = {x: None for x, y in changed.items() if not y}
+        kept = {x: y for x, y in self.fetched.items() if not (x in changed or y.is_computed)}
+        unedited = kept.keys() - own.edited(kept)
         for key, value in self.values.items():
             old = self.fetched.get(key)
             if old is None:
                 changes[key] = own.encode(value)
-            elif (
-                key in self.changed
-                or old.is_computed
-                or not own.is_unchanged(value, old.state)
-                or (unknown is not None and unknown.has_moved(value, old.noted))
+            elif key not in unedited or (
+                unknown is not None and unknown.has_moved(value, old.noted)
             ):
                 changes[key] = own.encode(value, old.noted, partial(own.value_in, old.state))
         return changes
 
-    def _fetch(self, maps: LogsAndMaps, key: str, entry: Entry) -> Any:
-        value, state, unknown = self.own.load(entry)
-        turn, noted = activity.current(), None
+    def _fetch(
+        self,
+        turn: activity.Turn | activity.SharedCall | None,
+        maps: LogsAndMaps,
+        key: str,
+        entry: Entry,
+    ) -> Any:
+        (value, state, unknown), noted = self.own.load(entry), None
         if turn is not None and turn.key_classes is not None:
             [value] = self.own.with_typed_keys([value])
             state = self.own.state_of(value)

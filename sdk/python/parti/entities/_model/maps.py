@@ -95,7 +95,8 @@ class LogsAndMaps(Logs):
     found: dict[str, Rows] = field(default_factory=dict)  # by map, the rows that were looked up
     written: dict[str, Rows] = field(default_factory=dict)
     opened: dict[str, Any] = field(default_factory=dict)  # what Python keeps of each map
-    _touched: set[tuple[str, str]] = field(default_factory=set)
+    _touched: dict[str, set[str]] = field(default_factory=dict)  # by map
+    _touched_count: int = 0
     _loaded_bytes: int = 0
 
     def header(self, name: str) -> Bounds | None:
@@ -106,15 +107,17 @@ class LogsAndMaps(Logs):
 
     def touch(self, name: str, keys: Iterable[str], loaded_bytes: int = 0) -> None:
         """Count keys and their data toward the limit of a call, or raise ReadTooLargeError."""
-        new = {(name, key) for key in keys} - self._touched
-        count = len(self._touched) + len(new)
+        touched = self._touched.setdefault(name, set())
+        new = {*keys} - touched
+        count = self._touched_count + len(new)
         if count * limits.ROW_BYTES + self._loaded_bytes + loaded_bytes > limits.MAP_CALL_BYTES_MAX:
             raise ReadTooLargeError(
                 f"with {self.title(name)}, this call uses {count} keys of maps, whose entries "
                 f"exceed {limits.MAP_CALL_BYTES_MAX} bytes if each counts {limits.ROW_BYTES} more: "
                 "continue in another call"
             )
-        self._touched |= new
+        touched |= new
+        self._touched_count = count
         self._loaded_bytes += loaded_bytes
 
     async def look_up(self, name: str, keys: Collection[str]) -> Rows:
@@ -227,7 +230,8 @@ class LogsAndMaps(Logs):
 
     def restart(self) -> None:
         """Forget what the call has read, so that a shared method's next run has the whole limit."""
-        self.found, self.opened, self._touched, self._loaded_bytes = {}, {}, set(), 0
+        self.found, self.opened, self._touched = {}, {}, {}
+        self._touched_count = self._loaded_bytes = 0
 
     @override
     def copy(self) -> LogsAndMaps:

@@ -6,7 +6,7 @@ still read them.
 """
 
 import functools
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from typing import Final
 
@@ -39,6 +39,7 @@ from parti.entities.stores import Due, Saved
 # The method of the reminder that deletes rows. The reminder belongs to the kind of the rows, so
 # that no erasure of the entity cancels it. A release without maps keeps it for a later owner.
 DELETE_MAP: Final = "~delete-map"
+_entry: Final = functools.partial(tuple.__new__, Entry)  # `Entry._make`, without a call in Python
 
 
 @dataclass(slots=True, eq=False)
@@ -48,13 +49,13 @@ class _Queries:
     common: Common
     loaded: LoadedEntity
 
-    async def _stored_rows(self, header: Bounds, keys: Iterable[str]) -> Rows:
-        kind, prefix = place_of(self.loaded.id, header)
-        ids = {key: (kind, prefix + key) for key in keys}
-        if not ids:
+    async def _stored_rows(self, header: Bounds, keys: Collection[str]) -> Rows:
+        if not keys:
             return {}
-        rows = await self._query(functools.partial(self.common.entries.ask, [*ids.values()]))
-        return {key: Entry(*rows[name]) if name in rows else None for key, name in ids.items()}
+        kind, prefix = place_of(self.loaded.id, header)
+        ids = [(kind, prefix + key) for key in keys]
+        rows = await self._query(functools.partial(self.common.entries.ask, ids))
+        return {key: x and _entry(x) for key, x in zip(keys, map(rows.get, ids), strict=True)}
 
     async def _stored_keys(self, header: Bounds, wanted: KeyRange) -> list[str]:
         return await self._query(lambda: stored_keys(self.common, self.loaded.id, header, wanted))
@@ -78,7 +79,7 @@ class TurnSource(_Queries):
     async def rows(self, header: Bounds, keys: Collection[str]) -> Rows:
         unsaved = self.common.map_changes.unsaved(self.loaded, header)
         found = {key: unsaved[key].after[key] for key in keys if key in unsaved}
-        return found | await self._stored_rows(header, (x for x in keys if x not in found))
+        return found | await self._stored_rows(header, [x for x in keys if x not in found])
 
     async def keys(self, header: Bounds, wanted: KeyRange) -> tuple[list[str], Changed]:
         unsaved = self.common.map_changes.unsaved(self.loaded, header)
