@@ -119,10 +119,19 @@ class PythonSandbox(Way):
             book = sandbox.entity(Book, fresh_name())
             if job == "refuse":
                 await book.fill(as_records(arguments[0]))
+            elif job.startswith("sandbox_map"):
+                arguments = (as_records(arguments[0]),)
             return await super().do(timed, job, sandbox, book, *arguments)
 
     async def sandbox_calls(self, sandbox, _book, keys):
         return [await sandbox.entity(Book, key).add() for key in keys]
+
+    async def sandbox_map(self, _sandbox, book, records):
+        await book.store(records)
+        return len(await book.page())
+
+    async def sandbox_map_turns(self, _sandbox, book, records):
+        return [await book.store_next(record) for record in records]
 
     async def sandbox_reminders(self, sandbox, book, texts):
         await book.remind_all(texts, 1000)

@@ -14,7 +14,7 @@ import sys
 from collections.abc import Callable
 from contextlib import closing, redirect_stderr, redirect_stdout
 from tempfile import TemporaryFile
-from typing import Any
+from typing import Any, Final
 from unittest.mock import patch
 
 import click
@@ -27,6 +27,8 @@ from parti_cli.plugin import plugin
 from tests.bench.breadth import kinds, servers
 from tests.bench.breadth.inputs import fresh_name
 from tests.bench.breadth.measuring import Way
+
+_MAP_ROWS: Final = "~Book.by_key"
 
 
 class _Terminal(io.TextIOWrapper):
@@ -70,10 +72,22 @@ class Command(Way):
     def check(self, path):
         return (maintenance, "check", kinds.__name__, f"sqlite:///{path}"), str
 
-    def table(self, path):
+    def table(self, path, kind="Account"):
         name = fresh_name()
-        words = maintenance, "table", f"sqlite:///{path}", "Account", name
+        words = maintenance, "table", f"sqlite:///{path}", kind, name
         return (*words, "name:text", "price:number"), lambda _: _drop(path, name)
+
+    def export_map(self, path):
+        words = maintenance, "export", f"sqlite:///{path}", "Book", "--maps"
+        return words, lambda text: len(json.loads(text)["maps"]["by_key"])
+
+    check_map = check
+
+    def table_of_map(self, path):
+        return self.table(path, "Book.by_key")
+
+    def reset(self, path):
+        return (root, "entities", "reset", f"sqlite:///{path}", "--yes"), str
 
 
 def _exit_code(command: click.Command, words: list[str]) -> Any:
@@ -139,8 +153,9 @@ class CliOnTerminal(Cli):
 class EntitiesCli(Cli):
     server = servers.Entities
 
-    def call(self, key, _method):
-        words = root, "entities", "log", *self.at, "Book", key, "entries", "--limit", "0"
+    def call(self, key, method):
+        command, field = {"read": ("log", "entries"), "page": ("map", "by_key")}[method]
+        words = root, "entities", command, *self.at, "Book", key, field, "--limit", "0"
         return (*words, "-o", "json"), lambda text: [line["value"] for line in _lines(text)]
 
 
@@ -174,9 +189,26 @@ class Sqlite(Way):
             states, entries = self.rows(database, "Account"), self.rows(database, "~entry")
             return f"entities: {len(states)}, entries: {len(entries)}"
 
-    async def table(self, path):
+    async def table(self, path, kind="Account", field=""):
         with closing(sqlite3.connect(path)) as database, database:
-            rows = [(key, x["name"], x["price"]) for key, x in self.rows(database, "Account")]
+            found = [(key, x[field] if field else x) for key, x in self.rows(database, kind)]
+            rows = [(key, x["name"], x["price"]) for key, x in found]
             database.execute("CREATE TABLE plain (key PRIMARY KEY, name, price)")
             database.executemany("INSERT INTO plain VALUES (?, ?, ?)", rows)
         return _drop(path, "plain")
+
+    async def export_map(self, path):
+        with closing(sqlite3.connect(path)) as database, TemporaryFile() as output:
+            output.write(msgspec.json.encode(entries := self.rows(database, _MAP_ROWS)))
+            return len(entries)
+
+    async def check_map(self, path):
+        with closing(sqlite3.connect(path)) as database:
+            return f"entries: {len(self.rows(database, _MAP_ROWS))}"
+
+    async def table_of_map(self, path):
+        return await self.table(path, _MAP_ROWS, "by_key")
+
+    async def reset(self, path):
+        with closing(sqlite3.connect(path)) as database, database:
+            database.execute("DELETE FROM parti_entity")

@@ -2,8 +2,9 @@
 
 import asyncio
 import logging
+import sqlite3
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager, nullcontext
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, closing, nullcontext
 from pathlib import Path
 from typing import Final
 from unittest.mock import patch
@@ -17,7 +18,7 @@ from tests.bench.breadth.callers import HttpCaller, InGo, InPython, InTypeScript
 from tests.bench.breadth.clients import Blocking, Grpc, Http, Python
 from tests.bench.breadth.commands import Cli, Command
 from tests.bench.breadth.inputs import fresh_name
-from tests.bench.breadth.kinds import Account
+from tests.bench.breadth.kinds import Account, Book
 from tests.bench.breadth.measuring import Row, Trial, feature
 from tests.bench.breadth.programs import Go, GoCaller, TypeScript, TypeScriptCaller
 
@@ -337,13 +338,33 @@ async def write_map(trial: Trial) -> None:
         assert await way.call(fresh_name(), "store", records) == trial.size
 
 
-@feature("reading {} entries of a map", "entry", 60, *LANGUAGES)
-async def read_map(trial: Trial) -> None:
+async def mapped(trial: Trial) -> tuple[str, dict[str, dict]]:
+    """Fill the map of an entity in each language; return its key and the entries."""
     records, key = trial.records(), fresh_name()
     for language in LANGUAGES:
         await (await trial.lab.way(language)).call(key, "store", records)
+    return key, {str(number): record for number, record in enumerate(records)}
+
+
+@feature("reading {} entries of a map", "entry", 60, *LANGUAGES)
+async def read_map(trial: Trial) -> None:
+    key, entries = await mapped(trial)
     for way in trial:
-        assert await way.call(key, "look_up", [*map(str, range(trial.size))]) == records
+        assert await way.call(key, "look_up", [*entries]) == [*entries.values()]
+
+
+@feature("a page of {} entries of a map", "entry", 60, *LANGUAGES, commands.EntitiesCli)
+async def page_of_map(trial: Trial) -> None:
+    key, entries = await mapped(trial)
+    for way in trial:
+        assert await way.call(key, "page") == [entries[name] for name in sorted(entries)]
+
+
+@feature("editing {} entries of a map", "entry", 60, *LANGUAGES)
+async def edit_map(trial: Trial) -> None:
+    key, entries = await mapped(trial)
+    for way in trial:
+        assert await way.call(key, "edit", [*entries]) == trial.size
 
 
 @feature(
@@ -374,6 +395,20 @@ async def sandbox_calls(trial: Trial) -> None:
 async def sandbox_reminders(trial: Trial) -> None:
     for way in trial:
         assert await way.sandbox_reminders(trial.texts()) == trial.size
+
+
+@feature("writing and reading {} entries of a map in a sandbox", "entry", 60, *SANDBOXES)
+async def sandbox_map(trial: Trial) -> None:
+    records = trial.records()
+    for way in trial:
+        assert await way.sandbox_map(records) == trial.size
+
+
+@feature("{} turns that add to a map and read a page in a sandbox", "turn", 20, *SANDBOXES)
+async def sandbox_map_turns(trial: Trial) -> None:
+    records = trial.records()
+    for way in trial:
+        assert await way.sandbox_map_turns(records) == [1] * trial.size
 
 
 # --- commands on files ---
@@ -412,6 +447,47 @@ async def table(trial: Trial) -> None:
     path, records = await saved(trial)
     for way in trial:
         assert await way.table(path) == [(record["name"], record["price"]) for record in records]
+
+
+async def saved_map(trial: Trial) -> tuple[Path, list[dict]]:
+    """Like `saved`, for one entity whose map has all records."""
+    path, records = trial.lab.folder / f"map-{trial.seed}-{trial.size}.db", trial.records()
+    if not path.exists():
+        async with Sandbox(Book, store=f"sqlite:///{path}", blocked_after=None) as sandbox:
+            await sandbox.entity(Book, "a").store(callers.as_records(records))
+    return path, records
+
+
+@feature("`export` of a map with {} entries", "entry", 200, ON_DATABASE)
+async def export_map(trial: Trial) -> None:
+    path, _ = await saved_map(trial)
+    for way in trial:
+        assert await way.export_map(path) == trial.size
+
+
+@feature("`check` of a map with {} entries", "entry", 200, ON_DATABASE)
+async def check_map(trial: Trial) -> None:
+    path, _ = await saved_map(trial)
+    for way in trial:
+        assert f"entries: {trial.size}" in await way.check_map(path)
+
+
+@feature("a query table of a map with {} entries", "entry", 200, ON_DATABASE)
+async def table_of_map(trial: Trial) -> None:
+    path, records = await saved_map(trial)
+    for way in trial:
+        assert sorted(await way.table_of_map(path)) == sorted(
+            (x["name"], x["price"]) for x in records
+        )
+
+
+@feature("`reset` of a map with {} entries", "entry", 200, ON_DATABASE)
+async def reset(trial: Trial) -> None:
+    path, _ = await saved_map(trial)
+    for way in trial:
+        await way.reset(emptied := path.copy(path.with_name(f"{fresh_name()}.db")))
+        with closing(sqlite3.connect(emptied)) as database:
+            assert not database.execute("SELECT * FROM parti_entity").fetchall()
 
 
 @feature(

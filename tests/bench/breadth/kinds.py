@@ -98,6 +98,16 @@ class Book(parti.Entity):
             self.by_key[str(number)] = record
         return len(records)
 
+    async def store_next(self, record: Record) -> int:
+        self.by_key[str(await self.add())] = record
+        return len(await self.by_key.page(limit=1))
+
+    async def edit(self, keys: list[str]) -> int:
+        found = await self.by_key.get_many(keys)
+        for record in found.values():
+            record.id += 1
+        return len(found)
+
     async def say(self, chunks: list[str]) -> AsyncIterator[str]:
         for chunk in chunks:
             yield chunk
@@ -124,6 +134,10 @@ class Book(parti.Entity):
     async def look_up(self, keys: list[str]) -> list[Record]:
         found = await self.by_key.get_many(keys)
         return [found[key] for key in keys]
+
+    @parti.shared
+    async def page(self) -> list[Record]:
+        return [*(await self.by_key.page(limit=1_000)).values()]
 
     @parti.shared
     async def total(self) -> int:

@@ -116,6 +116,15 @@ func jobsAt(url string) map[string]any {
 			sandbox := parti.NewSandbox(book)
 			return inOrder(keys, func(key string) int { return must(add.Call(ctx, sandbox, key, none{})) })
 		},
+		"sandbox_map": func(records []Record) any {
+			sandbox := parti.NewSandbox(book)
+			must(store.Call(ctx, sandbox, "a", records))
+			return len(must(page.Call(ctx, sandbox, "a", none{})))
+		},
+		"sandbox_map_turns": func(records []Record) any {
+			sandbox := parti.NewSandbox(book)
+			return inOrder(records, func(record Record) int { return must(storeNext.Call(ctx, sandbox, "a", record)) })
+		},
 		"sandbox_reminders": func(texts []string) any {
 			sandbox := parti.NewSandbox(book)
 			must(remindApart.Call(ctx, sandbox, "a", texts))

@@ -60,11 +60,28 @@ var (
 		entries.Append(t, records...)
 		return entries.End(t), nil
 	})
-	_ = parti.NewTurn(book, "store", func(t *turn, records []Record) (int, error) {
+	store = parti.NewTurn(book, "store", func(t *turn, records []Record) (int, error) {
 		for n := range records {
 			byKey.Set(t, strconv.Itoa(n), &records[n])
 		}
 		return len(records), nil
+	})
+	storeNext = parti.NewTurn(book, "store_next", func(t *turn, record Record) (int, error) {
+		t.State.Count++
+		byKey.Set(t, strconv.Itoa(t.State.Count), &record)
+		found, err := byKey.Page(t, parti.Range{Limit: 1})
+		return len(found), err
+	})
+	_ = parti.NewTurn(book, "edit", func(t *turn, keys []string) (int, error) {
+		found, err := byKey.GetMany(t, keys...)
+		for _, record := range found {
+			record.ID++
+		}
+		return len(found), err
+	})
+	page = parti.NewShared(book, "page", func(s *shared, _ none) ([]*Record, error) {
+		found, err := byKey.Page(s, parti.Range{Limit: 1000})
+		return inOrder(found, func(entry parti.MapEntry[Record]) *Record { return entry.Value }), err
 	})
 	_ = parti.NewShared(book, "look_up", func(s *shared, keys []string) ([]*Record, error) {
 		found, err := byKey.GetMany(s, keys...)

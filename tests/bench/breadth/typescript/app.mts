@@ -28,6 +28,15 @@ const Book = entity("Book", {
       records.forEach((record, n) => c.maps.by_key.set(String(n), record));
       return records.length;
     },
+    async store_next(c, record: Row) {
+      c.maps.by_key.set(String((c.state.count += 1)), record);
+      return (await c.maps.by_key.page({ limit: 1 })).size;
+    },
+    async edit(c, keys: string[]) {
+      const found = await c.maps.by_key.getMany(keys);
+      for (const record of found.values()) record.id += 1;
+      return found.size;
+    },
     async *say(_, chunks: string[]) {
       yield* chunks;
     },
@@ -47,6 +56,7 @@ const Book = entity("Book", {
       const found = await c.maps.by_key.getMany(keys);
       return keys.map((key) => found.get(key)!);
     },
+    page: async (c) => [...(await c.maps.by_key.page({ limit: 1000 })).values()],
     total: (c) => c.state.count,
   },
   watches: { follow: fanOut((c) => c.state.count) },
@@ -86,6 +96,15 @@ function jobsOf(client: Client): Record<string, (...args: any[]) => unknown> {
     sandbox_calls(keys: string[]) {
       const sandbox = new Sandbox(Book);
       return inOrder(keys, (key) => sandbox.entity(Book, key).add());
+    },
+    async sandbox_map(records: Row[]) {
+      const book = new Sandbox(Book).entity(Book, "a");
+      await book.store(records);
+      return (await book.page()).length;
+    },
+    sandbox_map_turns(records: Row[]) {
+      const book = new Sandbox(Book).entity(Book, "a");
+      return inOrder(records, (record) => book.store_next(record));
     },
     async sandbox_reminders(texts: string[]) {
       const sandbox = new Sandbox(Book);
