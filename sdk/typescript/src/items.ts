@@ -21,7 +21,9 @@ export class Items {
   /** The objects of a state with a schema, which protects them itself. They are not new. */
   #inSchema?: Set<Fields>;
 
-  constructor(private readonly shape: Pick<Shape, "fields" | "places" | "plain">) {}
+  constructor(
+    private readonly shape: Pick<Shape, "fields" | "places" | "plain" | "itemsRefused">,
+  ) {}
 
   addState(state: Fields): void {
     const { plain, places } = this.shape;
@@ -42,11 +44,16 @@ export class Items {
     this.#placesOfGiven.push(place);
   };
 
+  readonly #refuse: Found = () => {
+    throw new Error(this.shape.itemsRefused);
+  };
+
   /**
    * Notes each unspelled field of the items that are gone, if fewer new items have it, and one that
    * lacks it has another of their fields. An item that was only deleted loses nothing.
    */
   noteLosses(state: Fields, values: unknown[], drops: Drops): void {
+    if (this.shape.itemsRefused) this.#visitState(state, undefined, this.#refuse);
     if (!this.#given.length) return;
     const left: Fields[] = [];
     this.#visitState(state, undefined, (item) => left.push(item));

@@ -25,6 +25,8 @@ export interface Shape {
   places: Places;
   /** The defaults, unless the state has a schema. */
   plain?: Fields;
+  /** Why the state must hold no item, if the kind's helper functions cannot be read. */
+  itemsRefused?: string;
   load: (saved: Fields | null, warn: Warn) => Loaded;
   /** Returns the saved state as `convert` returns it, without what the new version has dropped. */
   upgrade: (saved: Fields, convert: (saved: Fields) => Fields) => Fields;

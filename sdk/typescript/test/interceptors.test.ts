@@ -29,11 +29,12 @@ function starter(...interceptors: Interceptor[]) {
     defaultClient,
     fetchFromHost,
   );
-  return (method: string, more: object = {}) => {
+  const start = (method: string, more: object = {}) => {
     const fields = { n: 1, kind: "Box", key: "a", args: [], state: null, version: 1, now_ms: 0 };
     const line = JSON.stringify({ ...fields, method, timeout_ms: 60_000, ...more });
     return dispatcher.start(parseLine(line), () => Promise.resolve());
   };
+  return Object.assign(start, { ready: dispatcher.manifest });
 }
 
 function noting(seen: string[]): Interceptor {
@@ -57,8 +58,10 @@ for (const [timeoutMs, atMs, wanted] of [
 ] as const) {
   test(`a hang-up after ${atMs} of ${timeoutMs} ms gives ${wanted}`, async (t) => {
     const [log, seen] = [captureLog(t), [] as string[]];
+    const start = starter(noting(seen));
+    await start.ready;
     const now = t.mock.method(performance, "now", () => 0);
-    const { answer, invocation } = starter(noting(seen))("wait", { timeout_ms: timeoutMs });
+    const { answer, invocation } = start("wait", { timeout_ms: timeoutMs });
     now.mock.mockImplementation(() => atMs);
     invocation.cancel();
     await answer;

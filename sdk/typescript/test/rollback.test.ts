@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { z } from "zod";
+import { Dispatcher } from "../src/dispatcher.js";
 import { entity, type Kind, resumable } from "../src/index.js";
-import { HELPER_NAMES_MAX, HELPERS_MAX } from "../src/spelled.js";
 import { Sandbox } from "../src/testing.js";
 import * as notes from "./notes.js";
 import { captureLog } from "./support.js";
@@ -248,10 +248,10 @@ test("a release declares what its helpers spell, however it reaches them", async
     assert.ok(await editWaits(kind, rebuild), `${index}`);
 });
 
-test("a release declares neither unused functions, nor packages, nor data", () => {
+test("a release declares neither unused functions, nor packages, nor data", async () => {
   const secrets = { token1: "alice" };
   const kind = declaring((_, x) => [notes.idOf(x), z.config(), secrets]);
-  new Sandbox(kind);
+  await new Sandbox(kind).entity(kind, "a").run();
   const names = kind.code?.shape.places.get("**")?.keys();
   assert.deepEqual([...(names ?? [])], ["id", "state"]);
 });
@@ -263,23 +263,32 @@ test("code replaces a field that its own helper names, in each release", async (
   }
 });
 
-test("helpers beyond the limits are reported", (t) => {
-  const lines = captureLog(t);
+test("a release declares what any number of helpers spell", async () => {
   const chain = (left: number): (() => unknown) => {
-    const next = left ? chain(left - 1) : undefined;
+    const next = left ? chain(left - 1) : notes.noteOf;
     return () => next;
   };
-  const fields = Array.from(
-    { length: HELPER_NAMES_MAX + 1 },
-    (_, n) => [`f${n}`, z.null()] as const,
-  );
-  const wide = z.object(Object.fromEntries(fields));
-  const kinds = [chain(HELPERS_MAX), chain(HELPERS_MAX + 1), () => wide].map(declaring);
-  assert.deepEqual(
-    kinds.map((kind) => (new Sandbox(kind), lines.splice(0).length)),
-    [0, 1, 1],
+  const wide = withFields(2500, "f");
+  assert.ok(await editWaits(declaring(chain(600)), rebuild));
+  assert.ok(
+    await editWaits(
+      declaring((_, x) => [wide, notes.noteOf(x)]),
+      rebuild,
+    ),
   );
 });
+
+test("names that the host would refuse end the start", async () => {
+  const wide = withFields(1100, "f".repeat(1000));
+  const unused = () => assert.fail();
+  const { manifest } = new Dispatcher([declaring(() => wide)], unused, unused);
+  await assert.rejects(manifest, /exceed 1048576 bytes: keep libraries out of the bundle/);
+});
+
+function withFields(count: number, prefix: string): z.ZodType {
+  const fields = Array.from({ length: count }, (_, n) => [`${prefix}${n}`, z.null()] as const);
+  return z.object(Object.fromEntries(fields));
+}
 
 test("a newer release's schema tells older code without one whether a field is set", async () => {
   for (const note of ["", "x"]) {

@@ -1,0 +1,2 @@
+export * from "./notes.ts";
+export { noteOf as passedOn } from "./notes.ts";

@@ -1,0 +1,1 @@
+export const first = (x: { note?: string }) => x.note;
