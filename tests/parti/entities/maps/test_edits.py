@@ -86,11 +86,27 @@ def test_values_that_are_only_read_are_not_encoded_singly(cls, monkeypatch):
     assert not own.edited(values)
 
 
+def test_an_edited_ordinary_value_is_not_encoded_singly(monkeypatch):
+    own = map_of(Plain)
+    values = fetched(own, [Plain(), Plain()])
+    values["1"].value.price += 1
+    monkeypatch.delattr(MapField, "state_of")
+    assert own.edited(values) == {"1"}
+
+
 def test_a_value_that_converts_to_the_saved_one_is_not_edited():
     own = map_of(Plain)
     values = fetched(own, [Plain(), Plain()])
     values["0"].value.price = 1
     assert not own.edited(values)
+
+
+def test_assigning_the_default_of_a_newer_attribute_is_no_edit():
+    own = map_of(Plain)
+    saved = {"at": AT, "tags": [], "notes": [], "extra": None}
+    value, state, _ = own.load(Entry(1, msgspec.msgpack.encode({"values": saved})))
+    value.price = 1.0
+    assert not own.edited({"0": _Fetched(value, state)})
 
 
 def test_a_set_in_another_order_is_not_edited():

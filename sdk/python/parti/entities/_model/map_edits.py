@@ -5,16 +5,17 @@ Encoding each value as a state would cost several times more, and most values ar
 
 from collections.abc import Set as AbstractSet
 from itertools import compress
+from operator import not_
 from typing import Any, Final
 
 import msgspec
 
 from parti.entities import _limits as limits
-from parti.entities._model.saved_fields import may_have_exact
 from parti.entities._model.state import StateCodec
 from parti.entities._model.values import records, sizes
 from parti.entities._model.values.compare import Comparison
 from parti.entities._model.values.ordinary import check_of
+from parti.entities._model.values.plain import pack
 
 type Verdicts = list[bool | None]  # whether each value was edited; None if that is not known
 
@@ -44,6 +45,17 @@ class EditFinder:
             pass
         return [None] * len(values)
 
+    def are_ordinary(self, states: list[bytes]) -> bool:
+        """Return whether each state is exactly the plain form of an ordinary value."""
+        if self._are_ordinary is None:
+            return False
+        try:
+            structs = [*map(self._unpack, states)]
+            values = [getattr(struct, self._name) for struct in structs]
+            return [*map(pack, structs)] == states and self._are_ordinary((values,))
+        except Exception:  # noqa: BLE001 - loading each entry reports it
+            return False
+
     def _plain_forms(self, values: list[Any], expected_bytes: int) -> list[bytes]:
         """Return the plain form of each entry, or nothing if the values have grown too much."""
         room_bytes, name = limits.MAP_ENTRY_BYTES_MAX, self._name
@@ -57,11 +69,10 @@ class EditFinder:
 
     def _compared(self, values: list[Any], states: list[bytes], are_equal: list[bool]) -> Verdicts:
         if self._are_ordinary is not None and self._are_ordinary((values,)):
-            # An equal value can have other bytes only by a set's order, or with an exact form.
-            return [
-                False if is_equal else None if self._has_sets or may_have_exact(state) else True
-                for is_equal, state in zip(are_equal, states, strict=True)
-            ]
+            # Equal ordinary values have equal bytes, except for the order of sets.
+            others = [*compress(states, map(not_, are_equal))]
+            is_proof = not self._has_sets and bool(others) and self.are_ordinary(others)
+            return [False if is_equal else is_proof or None for is_equal in are_equal]
         # A plain form hides some edits, such as that of a time zone.
         copies = [getattr(self._unpack(x), self._name) for x in compress(states, are_equal)]
         comparison = Comparison()
