@@ -5,6 +5,7 @@ import json
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
+import msgspec
 import pytest
 
 import parti
@@ -123,6 +124,30 @@ async def test_a_check_converts_each_entry_and_names_the_tables_that_it_affects(
     assert "lines shows Journal.lines.amount" in table
     assert any(x.startswith("mixed: Journal.lines is saved as version 1 (4 rows)") for x in found)
     assert not [x for x in found if x.startswith(("not read", "orphaned"))]
+
+
+@on_sqlite
+@pytest.mark.parametrize(
+    ("version", "fields", "finding", "exit_code"),
+    [
+        (1, {"note": "", "tax": 1}, "not read: `tax` in Journal.lines", 0),
+        (1, {}, "Line.note in Journal.lines gains its default", 0),
+        (1, {"note": 1}, "does not fit Journal.lines", 1),
+        (2, {"note": ""}, "an entry of Journal.lines was saved as version 2", 1),
+    ],
+)
+async def test_a_check_finds_odd_entries_among_current_ones(
+    box, url, store, version, fields, finding, exit_code
+):
+    await box.entity(Journal, "a").put(numbered(150))
+    data = msgspec.msgpack.encode({"lines": {"amount": 1, **fields, "at": None}}).hex()
+    for key in (await store.keys("~Journal.lines"))[10::130]:  # in a full batch and in the last
+        changes = f"version = {version}, data = x'{data}'"
+        await execute(url, f"UPDATE parti_entity SET {changes} WHERE key = '{key}'")
+    result = await printed("check", Journal.__module__, url, exit_code=exit_code)
+    (found,) = (line for line in result.splitlines() if finding in line)
+    assert "(2 " in found
+    assert f"Journal 'a', entry {[*numbered(150)][10]!r}" in found
 
 
 @on_sqlite

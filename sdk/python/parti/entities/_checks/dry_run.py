@@ -25,6 +25,7 @@ from parti.entities._checks.scanned_maps import ScannedMap
 from parti.entities._limits import VERSION_MAX
 from parti.entities._model.kinds import Kind
 from parti.entities._model.logs import Bounds, Entry
+from parti.entities._model.map_field import MapField
 from parti.entities._model.maps import is_map
 from parti.entities._model.methods import Arguments
 from parti.entities._model.saved_fields import SavedFields, take_dicts, take_lists
@@ -45,7 +46,7 @@ from parti.entities._runtime.logs import (
 from parti.entities._runtime.newer_fields import DeclaredFields
 from parti.entities._runtime.scanned_logs import ScannedLogs
 from parti.entities.stores import Due, QueryTable, Saved
-from parti.entities.stores._map_rows import map_of
+from parti.entities.stores._map_rows import EntryId, map_of
 from parti.entities.stores._scan import Scan, described_versions
 
 FAILS: Final = "fails"
@@ -58,6 +59,7 @@ _MIXED: Final = "mixed"
 _ORPHANED: Final = "orphaned"
 _ORDER: Final = (FAILS, _AMBIGUOUS, _NOT_READ, _ORPHANED, _TABLE, _MIXED, _CHANGES, _DEFAULT)
 _FINDINGS_MAX: Final = 100  # of each verdict; further ones are only counted
+_BATCH_ENTRIES: Final = 64  # of a map, which have at most 8 MiB
 _PROGRESS_EVERY_S: Final = 5.0
 _VARYING: Final = re.compile(r"\d+|'[^']*'")  # positions and values, which differ between rows
 
@@ -173,16 +175,29 @@ class DryRun:
     async def _map(self, scanned: ScannedMap, versions: Counter[int]) -> None:
         of_kind, of_map = scanned.map
         kind = self._kinds[of_kind] if of_kind in self._kinds else None
-        async for (key, entry, generation), saved in scanned.rows():
-            name = f"{of_kind} {key!r}"
+        batch: dict[EntryId, Entry] = {}
+        async for one, saved in scanned.rows():
             if saved is None:
                 text = f"entries of {scanned.map} belong to no entity; to delete them, run"
-                sql = scanned.deletion(generation)
-                self._note(_ORPHANED, f"{text}: {sql}", name)
+                sql = scanned.deletion(one.generation)
+                self._note(_ORPHANED, f"{text}: {sql}", f"{of_kind} {one.key!r}")
             elif kind is not None and of_map in kind.maps:
                 self._count("entries")
                 versions[saved.version] += 1
-                self._entry(kind, of_map, Entry(*saved), f"{name}, entry {entry!r}")
+                batch[one] = Entry(*saved)
+                if len(batch) == _BATCH_ENTRIES:
+                    self._entries(kind, of_map, batch)
+                    batch = {}
+        if kind is not None and batch:
+            self._entries(kind, of_map, batch)
+
+    def _entries(self, kind: Kind, of_map: str, batch: dict[EntryId, Entry]) -> None:
+        """Examine entries of a map singly, unless one pass shows that there is nothing to find."""
+        field = kind.entries_of(of_map)
+        assert isinstance(field, MapField)
+        if not field.are_current([*batch.values()]):
+            for one, entry in batch.items():
+                self._entry(kind, of_map, entry, f"{kind.name} {one.key!r}, entry {one.entry!r}")
 
     def _state(self, kind: Kind, key: str, saved: Saved, name: str) -> None:
         if saved.version > kind.version:

@@ -156,6 +156,11 @@ class MapField(LogField):
             if is_edited or (is_edited is None and not self._is_unchanged(value, state))
         }
 
+    def are_current(self, entries: list[Entry]) -> bool:
+        """Return True only if this code reads all data of the entries, and would save it alike."""
+        has_this_version = all(entry.version == self._cls.version for entry in entries)
+        return has_this_version and self._edits.are_ordinary([entry.data for entry in entries])
+
     @cached_property
     def _edits(self) -> EditFinder:
         return EditFinder(self._codec)
