@@ -1,6 +1,7 @@
 """The values of a map are searched for edits in one pass, with the verdicts of single encodings."""
 
 import copy
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
@@ -135,3 +136,30 @@ def test_an_object_in_two_places_of_a_value_is_reported(caplog):
     values["0"].value.notes = values["0"].value.tags
     assert not own.edited(values)
     assert "Aliasing hold one object in two places" in caplog.text
+
+
+class Lazy(pydantic.BaseModel):
+    numbers: Iterable[int]
+
+
+def test_the_search_consumes_no_iterator_of_a_model():
+    own = map_of(list[Lazy])
+    values = fetched(own, [[]])
+    values["0"].value.append(Lazy(numbers=[1, 2]))
+    assert own.edited(values) == {"0"}
+    assert [*values["0"].value[0].numbers] == [1, 2]
+
+
+def test_a_model_that_has_become_huge_is_not_dumped(monkeypatch):
+    own, lengths = map_of(Model), []
+    values = fetched(own, [Model()])
+    values["0"].value.tags = ["a" * 100] * 200_000
+
+    def dump(model, **options):
+        lengths.append(len(model.tags))
+        return pydantic.BaseModel.model_dump(model, **options)
+
+    monkeypatch.setattr(Model, "model_dump", dump)
+    with pytest.raises(ValueError, match="the limit is"):
+        own.edited(values)
+    assert max(lengths) < 100_000
