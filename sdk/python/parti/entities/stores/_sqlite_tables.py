@@ -13,6 +13,7 @@ import json
 import sqlite3
 from collections.abc import Sequence
 from contextlib import closing
+from functools import cache
 from itertools import batched
 from typing import Any, Final
 
@@ -101,11 +102,12 @@ def copy_rows(
     delete = f"DELETE FROM {quoted(table)} WHERE {' AND '.join(f'{x} = ?' for x in ids)}"
     values: list[object] = []
     copied: list[Copied] = []
+    is_current = cache(lambda *generation: database.execute(_IS_CURRENT, generation).fetchall())
     for key, version, data in rows:
         name: Sequence[str] = entry_id(key) if of_map else (key,)
         if data is None:
             database.execute(delete, name)
-        elif not of_map or database.execute(_IS_CURRENT, (of_map.kind, *name[::2])).fetchall():
+        elif not of_map or is_current(of_map.kind, *name[::2]):
             read = read_columns(version, data, columns, of_map.name if of_map else "")
             of_state = (version - 1) % VERSION_MAX + 1
             values += (*name, of_state, *(value for value, _ in read))
