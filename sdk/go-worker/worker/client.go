@@ -6,7 +6,6 @@ import (
 	"io"
 	"iter"
 	"maps"
-	"sync"
 	"time"
 
 	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
@@ -67,22 +66,18 @@ func (c *Client) Send(ctx context.Context, m Outgoing) (Reply, error) {
 		deadline = time.Now().Add(defaultTimeout)
 	}
 	// The data is copied, because a frame may still be written after its caller has given up.
-	data := copies.Get().(*[]byte)
-	*data = append((*data)[:0], m.Data...)
+	data := pooledCopy(m.Data)
 	request.Payload = *data
 	var reply Reply
 	err := retryingUntil(ctx, deadline, &m.Idempotent, func() (failed *failure) {
 		reply, failed = c.sender.send(ctx, deadline, request)
 		return failed
 	})
-	if err == nil && cap(*data) <= 2*len(*data) { // it was written, and pins no memory of a larger one
-		copies.Put(data)
+	if err == nil { // it was written
+		recycle(data)
 	}
 	return reply, err
 }
-
-// copies holds buffers for the data of messages, which spares large ones most garbage collections.
-var copies = sync.Pool{New: func() any { return new([]byte) }}
 
 // Stream sends a message and yields the chunks of its reply; an error is the last element. Leaving
 // the loop cancels the handler. The deadline applies to the whole stream. After its first chunk, a

@@ -47,8 +47,9 @@ type frameStream[Out, In any] struct {
 	body  []byte // a part of in's buffer or of large, valid until the next read
 	large []byte // reused for the frames that exceed in's buffer
 
-	mu  sync.Mutex
-	out []byte // reused by each Send
+	mu     sync.Mutex
+	out    []byte // reused by each frame that is not packed
+	packer packer
 }
 
 // startFrameStream sends the hello, with a worker's first frame, and owns the socket until ctx ends.
@@ -101,13 +102,17 @@ func (s *frameStream[Out, In]) writePings() {
 func (s *frameStream[Out, In]) control(kind byte, body []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.write(append([]byte{0, 0, 0, 0, kind}, body...))
+	return s.write(net.Buffers{append([]byte{0, 0, 0, 0, kind}, body...)})
 }
 
 // write fills in the length of a frame, and writes it. It needs s.mu.
-func (s *frameStream[Out, In]) write(frame []byte) error {
-	binary.BigEndian.PutUint32(frame, uint32(len(frame)-headBytes))
-	_, err := s.socket.Write(frame)
+func (s *frameStream[Out, In]) write(frame net.Buffers) (err error) {
+	binary.BigEndian.PutUint32(frame[0], uint32(sizeOf(frame)-headBytes))
+	if len(frame) == 1 { // a plain write is cheaper than a vectored one
+		_, err = s.socket.Write(frame[0])
+	} else {
+		_, err = new(frame).WriteTo(s.socket)
+	}
 	if err != nil { // Recv gets some time to read the reason that the sidecar may have sent
 		time.AfterFunc(streamEndTimeout, func() { s.fail(err) })
 	}
@@ -119,14 +124,15 @@ func (s *frameStream[Out, In]) CloseSend() error { return s.control(kindDone, ni
 func (s *frameStream[Out, In]) Send(frame *Out) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	message, head := any(frame).(proto.Message), append(s.out[:0], 0, 0, 0, 0, kindData)
+	message, head := any(frame).(proto.Message), []byte{0, 0, 0, 0, kindData}
 	if s.packed.Load() && canPack(message) {
-		s.out = appendPacked(head, message)
-	} else if s.out, err = (proto.MarshalOptions{}).MarshalAppend(head, message); err != nil {
+		return s.write(s.packer.pack(head, message))
+	}
+	if s.out, err = (proto.MarshalOptions{}).MarshalAppend(append(s.out[:0], head...), message); err != nil {
 		s.fail(err)
 		return err
 	}
-	return s.write(s.out)
+	return s.write(net.Buffers{s.out})
 }
 
 func (s *frameStream[Out, In]) Recv() (*In, error) {

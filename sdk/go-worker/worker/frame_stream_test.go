@@ -58,11 +58,57 @@ func TestResultsArePackedOnlyIfNothingIsLost(t *testing.T) {
 		var got pb.ResultFrame
 		if canPack(frames[0]) != (name == "") {
 			t.Errorf("wrong with %q", name)
-		} else if name == "" && !(unpack(appendPacked(nil, frames[0]), &got) && bytes.Equal(got.Payload[0], payload)) {
+		} else if name == "" && !(unpack(packedBody(frames[0]), &got) && bytes.Equal(got.Payload[0], payload)) {
 			t.Error("the payload has changed")
 		}
 	}
 }
+
+func TestAnyOtherFieldOfAWorkerFramePreventsPacking(t *testing.T) {
+	fields := new(pb.WorkerFrame).ProtoReflect().Descriptor().Fields()
+	for at := range fields.Len() {
+		frame, field := &pb.WorkerFrame{Results: &pb.Results{}}, fields.Get(at)
+		switch message := frame.ProtoReflect(); {
+		case field.IsList():
+			list := message.Mutable(field).List()
+			list.Append(list.NewElement())
+		case field.Message() != nil:
+			message.Mutable(field)
+		default:
+			if err := proto.Unmarshal(append(protowire.AppendTag(nil, field.Number(), protowire.VarintType), 1), frame); err != nil {
+				t.Fatal(err)
+			}
+			frame.Results = &pb.Results{}
+		}
+		if canPack(frame) != (field.Name() == "results") {
+			t.Errorf("wrong with %s", field.Name())
+		}
+	}
+}
+
+func TestOnlyLargePayloadsAreWrittenFromTheirOwnBuffers(t *testing.T) {
+	var p packer
+	const large = largeBytesMin
+	for _, sizes := range [][]int{{large}, {0}, {large, large, 1}, {1, 64 << 10, large - 1, large - 1, large - 1, large}, {large - 1}} {
+		results := &pb.Results{}
+		for at, size := range sizes {
+			results.Id, results.Payload = append(results.Id, uint64(at)), append(results.Payload, bytes.Repeat([]byte{byte(at)}, size))
+		}
+		parts := p.pack(nil, &pb.WorkerFrame{Results: results})
+		var got pb.ResultFrame
+		if !unpack(slices.Concat(parts...), &got) || !proto.Equal(&got, &pb.ResultFrame{Id: results.Id, Payload: results.Payload}) {
+			t.Errorf("the frame with %v bytes has changed", sizes)
+		}
+		for _, payload := range results.Payload {
+			isPart := slices.ContainsFunc(parts, func(part []byte) bool { return len(payload) > 0 && &part[0] == &payload[0] })
+			if isPart != (len(payload) >= large) {
+				t.Errorf("wrong with %d of %v bytes", len(payload), sizes)
+			}
+		}
+	}
+}
+
+func packedBody(frame proto.Message) []byte { return slices.Concat(new(packer).pack(nil, frame)...) }
 
 func framed(kind byte, body ...byte) []byte {
 	return append(append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), kind), body...)
@@ -108,7 +154,7 @@ func TestLaterFramesLeaveEarlierPayloadsUnchanged(t *testing.T) {
 	for at, size := range sizes {
 		payload := [][]byte{bytes.Repeat([]byte{byte(at)}, size)}
 		plain, _ := proto.Marshal(&pb.ResultFrame{Payload: payload})
-		packed := appendPacked(nil, &pb.WorkerFrame{Results: &pb.Results{Payload: payload}})
+		packed := packedBody(&pb.WorkerFrame{Results: &pb.Results{Payload: payload}})
 		sent = append(append(sent, framed(kindData, plain...)...), framed(kindData, packed...)...)
 		want = append(want, payload[0], payload[0])
 	}

@@ -16,6 +16,7 @@ const (
 	readBufferBytes   = 256 << 10 // a frame up to this size is decoded where it was read
 	socketBufferBytes = 2 << 20
 	loneBytesMax      = 8 << 10 // an idle stream takes this much without waiting
+	largeBytesMin     = 4 << 10 // a payload of at least this size is written from its own buffer
 	keyBytesMax       = 1 << 10
 	headersBytesMax   = 4 << 10
 	errorTextBytesMax = 1000

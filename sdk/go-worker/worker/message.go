@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 )
@@ -74,7 +73,7 @@ func (m *Message) Write(p []byte) (int, error) {
 		m.joined = append(m.joined, p...)
 		return len(p), nil
 	}
-	e.out.chunk(m.id, slices.Clone(p))
+	e.out.chunk(m.id, copyOfReply(p))
 	if m.room -= len(p) + chunkOverhead; m.room > 0 {
 		notify(m.widened) // for another goroutine that waits in Write
 	}
@@ -109,7 +108,10 @@ func (m *Message) finish(e *epoch, last []byte) ([]byte, error) {
 	if broken != nil {
 		return nil, broken
 	}
-	return append(m.joined, last...), nil // a copy, because the next handler may reuse its buffer
+	if len(m.joined) > 0 {
+		return append(m.joined, last...), nil
+	}
+	return copyOfReply(last), nil // the next handler may reuse its buffer
 }
 
 func (e *epoch) checkReply(size int) error {

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -11,7 +10,8 @@ import (
 
 // outbox gathers a worker's frames until a goroutine writes them to the stream. The credits
 // and the windows of streamed replies bound its size. The sidecar reads the parts of a frame in
-// field order, so an epoch's results always precede its release.
+// field order, so an epoch's results always precede its release. The outbox owns the payloads of
+// results and chunks, and recycles them when they are written.
 type outbox struct {
 	wake chan struct{}
 
@@ -142,9 +142,16 @@ func (o *outbox) write(ctx context.Context, stream workerStream) {
 			_ = stream.CloseSend() // Recv returns the cause of a failure
 			return
 		default:
-			awaitWork(ctx, o.wake, &o.writing)
+			awaitWork(ctx, o.wake, &o.writing, o.isNextFrameFull)
 		}
 	}
+}
+
+// isNextFrameFull reports whether the oldest waiting frame takes no more parts.
+func (o *outbox) isNextFrameFull() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.frames) > 1 || len(o.frames) == 1 && o.bytes >= frameBytesTarget
 }
 
 // writeNow writes the waiting frames if the writer is idle, and reports whether it has. That is
@@ -163,7 +170,18 @@ func (o *outbox) writeNow() bool {
 
 // send reports whether the frames were written. If not, Recv returns the cause. It needs o.writing.
 func (o *outbox) send(frames []*pb.WorkerFrame) bool {
-	return !slices.ContainsFunc(frames, func(frame *pb.WorkerFrame) bool { return o.stream.Send(frame) != nil })
+	// Unlike a frame stream, gRPC may still read a frame after Send has returned.
+	_, recycles := o.stream.(*frameStream[pb.WorkerFrame, pb.SidecarFrame])
+	for _, frame := range frames {
+		if o.stream.Send(frame) != nil {
+			return false
+		}
+		if recycles {
+			recycleReplies(frame.Results.GetPayload())
+			recycleReplies(frame.Results.GetChunks().GetPayload())
+		}
+	}
+	return true
 }
 
 // milliseconds converts a timeout for a frame, in which 0 would mean the default.

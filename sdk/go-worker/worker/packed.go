@@ -6,6 +6,7 @@ package worker
 import (
 	"bytes"
 	"encoding/binary"
+	"net"
 
 	pb "github.com/parti-dev/parti/sdk/go-worker/partiv1"
 	"google.golang.org/protobuf/proto"
@@ -31,53 +32,81 @@ func canPack(frame proto.Message) bool {
 	case *pb.SendFrame:
 		return f.Streams == nil
 	case *pb.WorkerFrame:
-		results := f.Results
-		f.Results = nil
-		others := proto.Size(f)
-		f.Results = results
-		return others == 0 && results != nil && results.Chunks == nil && len(results.Errors) == 0
+		return f.Results != nil && f.Results.Chunks == nil && len(f.Results.Errors) == 0 && hasOnlyResults(f)
 	}
 	return false
 }
 
-// appendPacked appends the packed form of a frame for which canPack is true.
-func appendPacked(out []byte, frame proto.Message) []byte {
-	out = append(out, packedField, 0, 0, 0, 0)
-	start := len(out)
-	switch f := frame.(type) {
-	case *pb.SendFrame:
-		out = packNumbers(append(out, tagFixArray+messageArrays), f.Id)
-		out = packNumbers(out, f.Partition)
-		out = packNumbers(out, f.IdempotentAt)
-		out = packBytes(out, f.Key)
-		out = packBytes(out, f.Payload)
-		out = packNumbers(out, f.TimeoutMs)
-		out = packNumbers(out, f.HeadersAt)
-		out = packBytes(out, f.Headers)
-	case *pb.WorkerFrame:
-		out = packNumbers(append(out, tagFixArray+resultArrays), f.Results.Id)
-		out = append(out, tagFixArray) // no epochs
-		out = packBytes(out, f.Results.Payload)
-	}
-	size := len(out) - start // as a varint that is padded to four bytes, which hold up to 256 MiB
-	copy(out[start-4:], []byte{byte(size) | 0x80, byte(size>>7) | 0x80, byte(size>>14) | 0x80, byte(size >> 21)})
-	return out
+// hasOnlyResults names each other field, because reflection is slow for code that runs per frame.
+func hasOnlyResults(f *pb.WorkerFrame) bool {
+	return len(f.Started)+len(f.Released)+len(f.Prepared)+len(f.AwaitingKeys) == 0 &&
+		!f.Closing && f.ClosingWithinMs == 0 && f.Hello == nil && f.Busy == nil && f.Load == nil && f.Memory == nil &&
+		f.EntityCounts == nil && f.FeedCounts == nil && f.Health == nil && f.Crash == nil && f.Retrying == nil
 }
 
-func packNumbers[T uint32 | uint64](out []byte, values []T) []byte {
-	out = binary.BigEndian.AppendUint32(append(out, tagArray32), uint32(len(values)))
+// packer encodes frames as parts for one vectored write, so that large values are not copied.
+type packer struct {
+	out   []byte      // all but the large values; reused by each frame
+	cut   int         // the length of out that is in parts
+	parts net.Buffers // pieces of out, alternating with large values
+}
+
+// pack returns head and the packed form of a frame for which canPack is true. The first part
+// contains all of head. The parts are valid until the next call.
+func (p *packer) pack(head []byte, frame proto.Message) net.Buffers {
+	p.out, p.cut, p.parts = append(append(p.out[:0], head...), packedField, 0, 0, 0, 0), 0, p.parts[:0]
+	start := len(p.out)
+	switch f := frame.(type) {
+	case *pb.SendFrame:
+		p.out = append(p.out, tagFixArray+messageArrays)
+		p.numbers(f.Id)
+		p.numbers(f.Partition)
+		p.numbers(f.IdempotentAt)
+		p.bytes(f.Key)
+		p.bytes(f.Payload)
+		p.numbers(f.TimeoutMs)
+		p.numbers(f.HeadersAt)
+		p.bytes(f.Headers)
+	case *pb.WorkerFrame:
+		p.out = append(p.out, tagFixArray+resultArrays)
+		p.numbers(f.Results.Id)
+		p.out = append(p.out, tagFixArray) // no epochs
+		p.bytes(f.Results.Payload)
+	}
+	if p.cut < len(p.out) {
+		p.parts = append(p.parts, p.out[p.cut:])
+	}
+	size := sizeOf(p.parts) - start // as a varint that is padded to four bytes, which hold up to 256 MiB
+	copy(p.parts[0][start-4:], []byte{byte(size) | 0x80, byte(size>>7) | 0x80, byte(size>>14) | 0x80, byte(size >> 21)})
+	return p.parts
+}
+
+func (p *packer) numbers[T uint32 | uint64](values []T) {
+	out := binary.BigEndian.AppendUint32(append(p.out, tagArray32), uint32(len(values)))
 	for _, value := range values {
 		out = binary.BigEndian.AppendUint64(append(out, tagUint64), uint64(value))
 	}
-	return out
+	p.out = out
 }
 
-func packBytes(out []byte, values [][]byte) []byte {
-	out = binary.BigEndian.AppendUint32(append(out, tagArray32), uint32(len(values)))
+func (p *packer) bytes(values [][]byte) {
+	out := binary.BigEndian.AppendUint32(append(p.out, tagArray32), uint32(len(values)))
 	for _, value := range values {
-		out = append(binary.BigEndian.AppendUint32(append(out, tagBin32), uint32(len(value))), value...)
+		out = binary.BigEndian.AppendUint32(append(out, tagBin32), uint32(len(value)))
+		if len(value) < largeBytesMin {
+			out = append(out, value...)
+		} else {
+			p.parts, p.cut = append(p.parts, out[p.cut:], value), len(out)
+		}
 	}
-	return out
+	p.out = out
+}
+
+func sizeOf(parts net.Buffers) (size int) {
+	for _, part := range parts {
+		size += len(part)
+	}
+	return size
 }
 
 // unpack fills a frame from its packed form, and reports whether that is valid. It ignores further

@@ -237,11 +237,18 @@ func (s *sender) write(ctx context.Context, stream sendStream, welcome *pb.Welco
 			_ = stream.CloseSend() // Recv returns the cause of a failure
 			return
 		case frame == nil:
-			awaitWork(ctx, s.wake, &s.writing)
+			awaitWork(ctx, s.wake, &s.writing, s.isNextFrameFull)
 		case stream.Send(frame) != nil:
 			return // Recv returns the cause
 		}
 	}
+}
+
+// isNextFrameFull reports whether the oldest queued call fills a frame.
+func (s *sender) isNextFrameFull() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.queued) > 0 && s.queued[0].size() >= frameBytesTarget
 }
 
 // writeNow writes a call if it is the only one, and reports whether it has. That is faster than

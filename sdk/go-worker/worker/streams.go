@@ -29,13 +29,16 @@ type (
 	sendStream   = duplex[pb.SendFrame, pb.ResultFrame]
 )
 
-// awaitWork pauses a stream's writer until it is woken, and lets others write meanwhile.
-func awaitWork(ctx context.Context, wake <-chan struct{}, writing *sync.Mutex) {
+// awaitWork pauses a stream's writer until it is woken, and lets others write meanwhile. Unless
+// the next frame is full, the goroutines that are ready then add their parts to it.
+func awaitWork(ctx context.Context, wake <-chan struct{}, writing *sync.Mutex, isFull func() bool) {
 	writing.Unlock()
 	defer writing.Lock()
 	select {
 	case <-wake:
-		runtime.Gosched() // the goroutines that are ready add their parts to the same frame
+		if !isFull() {
+			runtime.Gosched()
+		}
 	case <-ctx.Done():
 	}
 }
