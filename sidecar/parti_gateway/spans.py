@@ -33,7 +33,7 @@ class OpenSpan:
 
     def written_into(self, head: bytes) -> bytes:
         """Return the request with this span as the parent in its `traceparent` header."""
-        old, new = (f": {each}\r\n".encode("latin-1") for each in (self._parent, self.traceparent))
+        old, new = [f": {each}\r\n".encode("latin-1") for each in (self._parent, self.traceparent)]
         return head.replace(b"\r\ntraceparent" + old, b"\r\ntraceparent" + new, 1)
 
     def end(self, counts: Counts, status: int = 0, error: str = "") -> None:

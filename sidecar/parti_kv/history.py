@@ -81,7 +81,7 @@ class History:
         reached = changes[end - 1][0]
         while end < len(changes) and changes[end][0] == reached:
             end += 1
-        asked = (each for each in changes[start:end] if each[1].startswith(prefix))
+        asked = [each for each in changes[start:end] if each[1].startswith(prefix)]
         return list(map(Change._make, asked)), reached
 
     def _drop_oldest(self) -> None:

@@ -82,7 +82,7 @@ def encode_conf_state(conf: ConfState) -> bytes:
     """Encode a membership."""
     groups = (conf.voters, conf.voters_outgoing, conf.learners, conf.learners_next)
     ids = [member for group in groups for member in group]
-    header = _CONF_HEADER.pack(*(len(group) for group in groups), conf.auto_leave)
+    header = _CONF_HEADER.pack(*[len(group) for group in groups], conf.auto_leave)
     return header + Struct(f"<{len(ids)}Q").pack(*ids)
 
 

@@ -39,7 +39,7 @@ class Prefix:
 
     def __init__(self, path: str) -> None:
         parts = [each for each in unquote_to_bytes(path).split(b"/") if each]
-        pattern = b"".join(b"/([^/]+)" if p == _KEY else b"/" + re.escape(p) for p in parts)
+        pattern = b"".join([b"/([^/]+)" if p == _KEY else b"/" + re.escape(p) for p in parts])
         self.match = re.compile(pattern + b"(?![^/])").match
         self.match_any_case = re.compile(pattern + b"(?![^/])", re.IGNORECASE).match
 
@@ -264,7 +264,7 @@ def _in_cookie(bound: BoundRoute, request: Request) -> list[bytes]:
     line = lines[0] if lines else b""
     if line.count(b"=") + line.count(b";") > 2 * PARAMETERS_MAX:
         raise invalid(f"the request has more than {PARAMETERS_MAX} cookies")
-    pairs = (pair.strip(b" \t").partition(b"=") for pair in line.split(b";"))
+    pairs = [pair.strip(b" \t").partition(b"=") for pair in line.split(b";")]
     values = [value for name, _, value in pairs if name == bound.name]
     # Some servers also split cookies at commas and spaces, or decode their names.
     readings = sum(_is_named(bound, name, name) for name in _COOKIE_NAME.findall(line))

@@ -370,7 +370,7 @@ class LeaseKeeper:
     def check_invariants(self) -> None:
         assert self._leading or not (self._kept or self._waiting or self._rounds)
         assert len(self._rounds) <= ROUNDS_IN_FLIGHT_MAX, len(self._rounds)
-        for renewals in (self._waiting, *(r.renewals for r in self._rounds.values())):
+        for renewals in (self._waiting, *[r.renewals for r in self._rounds.values()]):
             assert self._answerable(renewals), renewals
         assert all(self._next_scan_ms <= at_ms for at_ms in self._deadlines_ms()), self._kept
 

@@ -118,7 +118,7 @@ class QuietMoves:
         worker = self._worker
         if worker is None or not (self._waiting or self._paused):
             return []
-        items = (worker.delivered.get(delivery_id) for delivery_id in delivery_ids)
+        items = [worker.delivered.get(delivery_id) for delivery_id in delivery_ids]
         return list({item.partition: None for item in items if item is not None})
 
     def hand_over_idle(self, partitions: Iterable[PartitionId], now_ms: int) -> None:

@@ -155,7 +155,7 @@ class Writes:
         for write in self.unsettled():
             if write.deadline <= now or write.future.done():
                 self.give_up(write, cause)
-        self.queued = deque(write for write in self.queued if not write.future.done())
+        self.queued = deque([write for write in self.queued if not write.future.done()])
         self._refused = [write for write in self._refused if not write.future.done()]
 
     def give_up(self, write: Write, cause: str) -> None:
@@ -197,8 +197,8 @@ class Writes:
 
     def leave(self) -> list[Write]:
         """Remove and return the writes that were certainly not applied, for another session."""
-        rest = [*self._refused, *(write for write in self.queued if write.seq < 0)]
-        self.queued = deque(write for write in self.queued if write.seq >= 0)
+        rest = [*self._refused, *[write for write in self.queued if write.seq < 0]]
+        self.queued = deque([write for write in self.queued if write.seq >= 0])
         self._refused.clear()
         return rest
 
@@ -344,7 +344,7 @@ class Pending:
         """Queue all unanswered reads and writes again, for the next stream."""
         for each in self.all_writes:
             waiting = set(each.queued)
-            each.requeue(write for write in each.sent.values() if write not in waiting)
+            each.requeue([write for write in each.sent.values() if write not in waiting])
         self.reads.extendleft(reversed(self.reads_sent.values()))
         self.reads_sent.clear()
 
