@@ -15,6 +15,7 @@ from parti_server.http import queries
 from parti_server.http.exchange import HttpRequest
 from parti_shard.errors import Reason, refuse
 from parti_shard.messages.shared_calls import DEPTH_MAX
+from parti_sidecar.http_api.entities.values import EntityCall, Envelope
 from parti_sidecar.http_api.message_headers import from_http
 from parti_sidecar.http_api.sending import TIMEOUT_MS_MAX
 
@@ -26,28 +27,6 @@ ID_BYTES_MAX: Final = 256
 _PARAMETERS: Final = frozenset({"key", "id", "timeout_ms", "depth", "generated"})
 _MARK: Final = app_pb2.Headers(values={ROUTE_HEADER: "1"}).SerializeToString()
 _arguments: Final = msgspec.json.Decoder(list[Raw] | dict[str, Raw]).decode
-
-
-class Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The payload of a call."""
-
-    call: str
-    id: str
-    until_ms: int
-    args: list[Raw] = []
-    kwargs: dict[str, Raw] = {}
-    generated: bool = False
-    depth: int = 0
-    stream: bool = False
-
-
-class EntityCall(msgspec.Struct, frozen=True):
-    """A checked call."""
-
-    key: bytes
-    envelope: Envelope
-    timeout_ms: int
-    headers: bytes  # the message's headers as a serialized protobuf
 
 
 def read_call(request: HttpRequest, *, stream: bool = False) -> EntityCall | None:
