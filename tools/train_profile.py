@@ -37,6 +37,24 @@ async def echo(message: parti.Message) -> bytes:
     return message.payload
 
 
+class Counter(parti.Entity):
+    """The entity, whose calls also tell, remind and read."""
+
+    count: int = 0
+
+    async def add(self, amount: int = 1) -> int:
+        self.count += amount
+        return self.count
+
+    async def add_later(self) -> None:
+        self.tell(Counter.add, "total", 1)
+        self.remind(Counter.add, 1, after=0.01)
+
+    @parti.shared
+    async def read(self) -> int:
+        return self.count
+
+
 class EchoServer(BaseHTTPRequestHandler):
     """The server behind the gateway."""
 
@@ -64,7 +82,7 @@ def running(role: str, flags: Sequence[str] = (), *, tls: bool) -> Iterator[DevC
         cluster.up(
             3,
             partitions=32,
-            worker=[sys.executable, __file__, f"--role={role}"],
+            worker=[sys.executable, __file__, f"--role={role}", f"--folder={folder}"],
             sidecar_arguments=["--lease-ttl-ms=10000", *flags],
             tls=tls,
             timeout_s=TIMEOUT_S,
@@ -99,6 +117,29 @@ async def use_the_sdk(cluster: DevCluster, calls: int) -> None:
         while not moves.done():
             await repeat(sending(100), 2, 100)
         await moves
+
+
+async def use_entities(cluster: DevCluster, calls: int) -> None:
+    """Call a hundred counters, with generated and with chosen ids."""
+    async with parti.Client(cluster.addresses("m1").app) as client:
+
+        def counter(key: bytes, call_id: str | None = None) -> Counter:
+            return client.entity(Counter, key[-2:].decode(), timeout=TIMEOUT_S, call_id=call_id)
+
+        for in_flight, count in ((1, calls / 4), (64, 4 * calls)):
+            await repeat(lambda key: counter(key).add(), in_flight, count)
+        await repeat(lambda key: counter(key, key.decode()).add(2), 16, calls / 2)
+        await repeat(lambda key: counter(key).add_later(), 16, calls / 4)
+        await repeat(lambda key: counter(key).read(), 16, calls)
+
+
+def use_call_route(address: str, calls: int) -> None:
+    """Call the counters as other languages do."""
+    with closing(HTTPConnection(address, timeout=TIMEOUT_S)) as connection:
+        for number in range(calls):
+            connection.request("POST", f"/v1/entities/Counter/add?key={number % 100}", b"[1]")
+            if not (answer := connection.getresponse().read()).strip().isdigit():
+                sys.exit(f"the call route answered {answer[:200]!r} instead of a count")
 
 
 def join_and_leave(cluster: DevCluster) -> None:
@@ -149,6 +190,11 @@ def train(calls: int) -> None:
             use_http(cluster.addresses("m1").http, "/v1/send?key=", calls)
             for name in cluster.running():
                 cluster.stop_gracefully(name, TIMEOUT_S)
+    with running("entities", tls=False) as cluster:
+        uvloop.run(use_entities(cluster, calls))
+        use_call_route(cluster.addresses("m1").http, calls)
+        for name in cluster.running():
+            cluster.stop_gracefully(name, TIMEOUT_S)
     with running("server", gateway_flags(["/docs/{key}"]), tls=True) as cluster:
         use_http(cluster.addresses("m1").gateway, "/docs/", calls)
         for name in cluster.running():
@@ -158,10 +204,13 @@ def train(calls: int) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--calls", type=int, default=1_500, help="scales every load")
-    parser.add_argument("--role", choices=("worker", "server"), help=argparse.SUPPRESS)
+    parser.add_argument("--role", choices=("worker", "entities", "server"), help=argparse.SUPPRESS)
+    parser.add_argument("--folder", help=argparse.SUPPRESS)
     given = parser.parse_args()
     if given.role == "worker":
         parti.Worker(echo).run_forever()
+    elif given.role == "entities":
+        parti.EntityWorker(Counter, store=f"sqlite:///{given.folder}/entities.db").run_forever()
     elif given.role == "server":
         ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), EchoServer).serve_forever()
     else:

@@ -21,12 +21,12 @@ mtype:guard = {
   fence_only_rises,   /* FENCED  _take                 older-epoch-takes-fence */
   token_advances,     /* ONCE    _commit               token-not-advanced */
   receipt_checked,    /* ONCE    Repeats.first_answer  receipt-ignored */
-  receipt_saved,      /* ONCE    _merged               receipt-not-saved */
+  receipt_saved,      /* ONCE    merged                receipt-not-saved */
   receipts_loaded,    /* ONCE    HeldPartitions._take        receipts-not-read */
   answer_waits,       /* ONCE    Turns.locked          answered-before-commit */
   repeat_waits,       /* ONCE    Repeats.answer_again  repeat-before-commit */
   repeat_fails_too,   /* ONCE    until_saved           lost-turn-answers-repeat */
-  later_turns_fail,   /* REFUSED Committer._commit     saved-after-a-lost-turn */
+  later_turns_fail,   /* REFUSED by_partition          saved-after-a-lost-turn */
   commit_doubt,       /* REFUSED Committer._write      doubt-called-not-saved */
   no_split_in_doubt,  /* REFUSED Committer._write      refusal-ends-doubt */
   caller_doubt,       /* REFUSED Attempts.pause_after  route-forgets-doubt */
@@ -186,7 +186,7 @@ end: do
   :: d_step { me.commit == under_way ->                       /* the database executes it */
        store(me.sent);
        me.commit = (db.token == me.sent.token + KEPT(token_advances) -> saved : not_saved) }
-  :: d_step { me.commit == saved ->                           /* Committer._saved */
+  :: d_step { me.commit == saved ->                           /* confirm */
        for (c : 0 .. 1) { if :: WAITS_AT(c, o) && caller[c].in_write -> acknowledge(c) :: else fi }
        me.token = me.token + KEPT(token_advances); end_commit() }
   :: d_step { me.commit == not_saved -> lose_commit() }

@@ -103,8 +103,8 @@ RECEIPTS: Final = (
     Mutant(
         "dropped-partition-indexed",
         "a partition that has left keeps a part of the budget for receipts",
-        "parti/entities/_runtime/committer.py",
-        "Committer._saved",
+        "parti/entities/_runtime/writes.py",
+        "confirm",
         "if write.receipts and not held.dropped:",
         "if write.receipts:",
         (_ANSWERS + "a_commit_that_ends_after_its_partition_has_left_keeps_no_memory",),

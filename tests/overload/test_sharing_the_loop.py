@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import math
 import operator
 from collections import defaultdict
 from collections.abc import AsyncIterator
@@ -95,8 +96,8 @@ class Worker(entity_queues.Entity):
         self.answered = defaultdict(list)  # by group, when each answer or chunk arrived
         address, self._store = entity_queues.NO_ADDRESS, DistantStore()
         self._worker = parti.EntityWorker(Tenant, address=address, store=self._store, clock=now_s)
-        self.has_lease = self._worker._admission.has_lease
-        self._worker._admission.has_lease = lambda: self.has_lease()  # noqa: PLW0108 - replaced
+        self.has_lease = self._worker._has_lease
+        self._worker._admission.leased_until_ms = lambda: math.inf if self.has_lease() else 0
         return self._worker
 
     def store_overdue_tells(self, count, attempts):

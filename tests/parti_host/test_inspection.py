@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import math
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 from pydantic import BaseModel, SecretStr
 
 import parti
+from parti._serving.outbox import Outbox
 from parti.entities._runtime.maintenance import inspection
 from parti_proto import app_pb2
 from parti_server.http.exchange import HttpRequest
@@ -156,13 +157,13 @@ def test_the_sidecar_forgets_a_database_problem_that_is_not_repeated(monkeypatch
     assert meter.database_problem == ""
 
 
-async def test_a_worker_reports_each_turn_once(box, monkeypatch):
+async def test_a_worker_reports_each_turn_once(box):
     await box.restart(Log)
     reports = []
-    monkeypatch.setattr(box.worker._attachment.outbox, "report", reports.append)
-    for _ in range(2):
-        await box.entity(Log, "a").add()
-        box.worker._report_counts()
+    with patch.object(Outbox, "report", reports.append):  # its caller is never compiled
+        for _ in range(2):
+            await box.entity(Log, "a").add()
+            box.worker._report_counts()
     assert (sum(report.turns for report in reports), reports[-1].awake) == (2, 1)
 
 

@@ -82,6 +82,6 @@ def test_the_sidecars_workers_and_gateways_of_the_training_exit_in_order(tmp_pat
     command = [*compile_modules.TRAINING, "--calls=5"]
     subprocess.run(command, cwd=ROOT, env=os.environ | {"PYTHONPATH": path}, check=True)
     exits = (tmp_path / "exits").read_text()
-    names = ("parti_sidecar.main", "--role=worker", "parti_sidecar.gateway_main")
+    names = ("parti_sidecar.main", "--role=worker", "--role=entities", "parti_sidecar.gateway_main")
     # `DevCluster.remove` kills the worker of the member that joins only for the moves.
-    assert [exits.count(name) for name in names] == [8, 6, 3], exits
+    assert [exits.count(name) for name in names] == [11, 6, 3, 3], exits

@@ -30,8 +30,8 @@ _frame_in = RpcMeter.frame_in
 RpcMeter.frame_in = lambda *given: (sum(range(10_000)), _frame_in(*given))
 """
 WASTED_COMMIT = """
-_merge = _merged
-_merged = lambda holding, effects: (sum(range(30_000 * len(effects))), _merge(holding, effects))[1]
+_merge = merged
+merged = lambda holding, effects: (sum(range(30_000 * len(effects))), _merge(holding, effects))[1]
 """
 
 

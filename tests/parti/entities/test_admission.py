@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import sys
 from contextlib import ExitStack, closing, suppress
 from random import Random
 from types import SimpleNamespace
@@ -14,9 +15,13 @@ from types import SimpleNamespace
 import pytest
 
 from parti._serving.handler import GiveBack
+from parti._values import Message, end_of
 from parti.entities import _limits as limits
 from parti.entities._runtime.admission import Admission, BusyError, HeldCredits, check_shared_room
+from parti.entities._runtime.indexed_receipts import IndexedReceipts
+from parti.entities._runtime.records import Effect, HeldPartition, LoadedEntity
 from parti.entities._runtime.streaming.subscriptions import Subscriptions
+from parti.entities.stores import Fence
 from tests.parti_shard.router_fakes import INBOUND, WORKER, forward, make_bench
 from tests.support.seeds import chosen_seeds
 
@@ -131,16 +136,43 @@ def test_ended_calls_leave_nothing_counted():
     assert not held.held_credits
 
 
+def hindered(obstacle):
+    """Return an admission and a request with at most one reason to wait or to give up."""
+    fence = Fence(1, 0, 1, 0)
+    held = HeldPartition(fence, 1, IndexedReceipts(None, fence, None), 0)
+    held.dropped = obstacle == "dropped"
+    loaded = LoadedEntity(held, ("A", "a"), b"" if obstacle == "unloaded" else b"state")
+    loaded.unsaved = Effect(loaded) if obstacle == "unsaved" else None
+    message = Message(0, 1, deadline_ms=int(obstacle == "late"))
+    end_of(message).begun = obstacle == "ending"
+    loader = SimpleNamespace(load=lambda *_: asyncio.Future())
+    committer = SimpleNamespace(failure="down" if obstacle == "failing" else "")
+    until_ms = 0 if obstacle == "unleased" else sys.maxsize
+    admission = Admission(None, loader, committer, lambda: until_ms, None)
+    return admission, SimpleNamespace(loaded=loaded, message=message)
+
+
+def ends_immediately(work):
+    with closing(work):
+        try:
+            work.send(None)
+        except (StopIteration, GiveBack) as end:
+            return isinstance(end, StopIteration)
+    return False
+
+
 @pytest.mark.parametrize("obstacle", ["", "unsaved", "dropped", "ending", "unleased", "late"])
 async def test_a_read_skips_its_wait_only_if_that_would_end_immediately(obstacle):
-    unsaved = SimpleNamespace(outcome=asyncio.Future) if obstacle == "unsaved" else None
-    loaded = SimpleNamespace(unsaved=unsaved, held=SimpleNamespace(dropped=obstacle == "dropped"))
-    message = SimpleNamespace(ending=obstacle == "ending", remaining=float(obstacle != "late"))
-    request = SimpleNamespace(loaded=loaded, message=message)
-    admission = Admission(None, None, lambda: obstacle != "unleased", None)
-    with closing(admission.until_readable(request)) as wait:
-        try:
-            outcome = wait.send(None)
-        except (StopIteration, GiveBack) as end:
-            outcome = end
-    assert admission.is_readable(request) == isinstance(outcome, StopIteration) == (not obstacle)
+    admission, request = hindered(obstacle)
+    assert admission.is_readable(request) == (not obstacle)
+    assert ends_immediately(admission.until_readable(request)) == (not obstacle)
+
+
+@pytest.mark.parametrize(
+    "obstacle", ["", "unloaded", "dropped", "ending", "unleased", "late", "failing"]
+)
+async def test_a_turn_skips_its_preparation_only_if_that_would_do_nothing(obstacle):
+    admission, request = hindered(obstacle)
+    assert admission.is_prepared(request) == (not obstacle)
+    preparation = admission.prepare(request.message, request.loaded, object())
+    assert ends_immediately(preparation) == (not obstacle)

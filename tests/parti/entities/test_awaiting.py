@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -46,8 +46,8 @@ async def box(store):
 def reports(monkeypatch):
     made = []
     monkeypatch.setattr(limits, "AWAITING_EVERY_S", 0.001)
-    monkeypatch.setattr(Outbox, "report_awaiting", lambda _, keys: made.append(keys))
-    return made
+    with patch.object(Outbox, "report_awaiting", made.append):  # its caller is never compiled
+        yield made
 
 
 async def waiting_calls(box, reports, *queues):

@@ -46,8 +46,8 @@ async def test_a_shared_call_that_waited_does_not_begin_without_the_lease(
     read = ensure_future(log.read())
     await until(lambda: box.worker._calls.shared._count)
     box.sidecar.set_lease(-1_000)
-    await until(lambda: not admission.has_lease())
-    asked = admission.has_lease = Mock(wraps=admission.has_lease)
+    await until(lambda: not box.worker._has_lease())
+    asked = admission.leased_until_ms = Mock(wraps=admission.leased_until_ms)
     gate.open.set()
     await first
     await until(lambda: read.done() or asked.call_count > 1)

@@ -16,6 +16,7 @@ from parti.entities._runtime.common import Common
 from parti.entities._runtime.due.agenda import Agenda, Room
 from parti.entities._runtime.due.scheduler import Scheduler
 from parti.entities._runtime.due.timetable import Timetable
+from parti.entities._runtime.indexed_receipts import IndexedReceipts
 from parti.entities._runtime.records import Effect, HeldPartition, LoadedEntity, due_row
 from parti.entities.stores import Fence, Page
 from tests.parti.entities.kinds import Log
@@ -76,7 +77,8 @@ class World:
 
     def take(self, partition):
         fence = Fence(PARTITIONS, partition, 1, 0)
-        self.held[partition] = HeldPartition(fence, PARTITIONS, None, now_ms(), self.agenda())
+        receipts = IndexedReceipts(self.common, fence, None)
+        self.held[partition] = HeldPartition(fence, PARTITIONS, receipts, now_ms(), self.agenda())
         self.timetable.add(self.held[partition])
         self.changed.set()
 
@@ -104,7 +106,9 @@ class World:
                 else:
                     self.ran.append(self.rows.pop(name))
             held.agenda.saved()
-            self.scheduler.saved(Effect(LoadedEntity(held, ("K", "")), due=due))
+            effect = Effect(LoadedEntity(held, ("K", "")))
+            effect.due = due
+            self.scheduler.saved(effect)
 
     async def store(self, sender, key, name, after_ms):
         """Save a row in a turn of the partition `sender`, by default that of the row."""

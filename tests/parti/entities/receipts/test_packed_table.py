@@ -5,16 +5,13 @@ import sys
 
 import pytest
 
-from parti.entities._runtime import packed_table
 from parti.entities._runtime.packed_table import KEY_BYTES, VALUE_BYTES, PackedTable
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize("hash_bits", [1, 4, 64])
-def test_it_agrees_with_a_dict_although_hashes_and_parts_of_records_collide(monkeypatch, hash_bits):
-    monkeypatch.setattr(packed_table, "hash", lambda key: hash(key) % 2**hash_bits, raising=False)
-    monkeypatch.setattr(packed_table, "_BUCKET_RECORDS", 2)
-    draw, table, model, now = random.Random(hash_bits), PackedTable(), {}, 0
+@pytest.mark.parametrize("bucket_records", [2, 12, 1_000])
+def test_it_agrees_with_a_dict_although_buckets_and_parts_of_records_collide(bucket_records):
+    draw, table, model, now = random.Random(bucket_records), PackedTable(bucket_records), {}, 0
     for _ in range(2_000):
         # Nearly all bytes are zero, so a key also occurs across the fields of other records.
         key = (draw.randrange(8) << 8 * draw.randrange(KEY_BYTES)).to_bytes(KEY_BYTES)

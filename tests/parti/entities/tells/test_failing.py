@@ -1,10 +1,12 @@
 """Failing reminders and tells are listed first, and stay reported after a move or a restart."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
 import parti
+from parti._serving.outbox import Outbox
 from parti.entities import _limits as limits
 from parti.entities._runtime.maintenance import inspection
 from parti_common.formats.entity_calls import status_in
@@ -49,9 +51,9 @@ async def test_a_new_owner_reports_it_without_waiting_for_its_next_report(box, m
     monkeypatch.setattr(limits, "TIDY_EVERY_S", 3_600)
     await box.restart()
     reports = []
-    monkeypatch.setattr(box.worker._attachment.outbox, "report", reports.append)
-    await box.move("b")
-    await until(lambda: any(report.due_failing["Post"] for report in reports))
+    with patch.object(Outbox, "report", reports.append):  # its caller is never compiled
+        await box.move("b")
+        await until(lambda: any(report.due_failing["Post"] for report in reports))
 
 
 async def test_an_overdue_one_is_reported_while_its_attempt_runs(box, store):

@@ -35,7 +35,6 @@ from parti.entities._model.values.decoding import Builder
 from parti.entities._model.values.plain import pack, unpack
 from parti.entities._model.versions.recorded import Recorded
 from parti.entities._model.wire import PLANS, Plan
-from parti.entities._runtime.code import target_of
 from parti.entities._runtime.due.erasure import is_own_reminder
 from parti.entities._runtime.due.tell_sequences import CANCELLED
 from parti.entities._runtime.logs import (
@@ -45,6 +44,7 @@ from parti.entities._runtime.logs import (
 )
 from parti.entities._runtime.newer_fields import DeclaredFields
 from parti.entities._runtime.scanned_logs import ScannedLogs
+from parti.entities._runtime.targets import target_of
 from parti.entities.stores import Due, QueryTable, Saved
 from parti.entities.stores._map_rows import EntryId, map_of
 from parti.entities.stores._scan import Scan, described_versions

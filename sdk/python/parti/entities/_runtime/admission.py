@@ -9,10 +9,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from parti._serving.handler import GiveBack
-from parti._values import Message
+from parti._values import Message, boottime_ms
 from parti.entities import _limits as limits
 from parti.entities._runtime.code import ServedKind
 from parti.entities._runtime.committer import Committer
+from parti.entities._runtime.loader import Loader
 from parti.entities._runtime.memory import Memory
 from parti.entities._runtime.records import HeldPartition, LoadedEntity, until_saved
 from parti.entities._runtime.request import Request
@@ -80,8 +81,9 @@ class Admission:
     """Holds a call back until its entity is loaded and the worker has a lease."""
 
     memory: Memory
+    loader: Loader
     committer: Committer
-    has_lease: Callable[[], bool]
+    leased_until_ms: Callable[[], int]
     held: HeldCredits
 
     async def prepare(
@@ -94,15 +96,22 @@ class Admission:
         if self.committer.failure:
             raise GiveBack(self.committer.failure, after=limits.GIVE_BACK_S)
 
+    def is_prepared(self, request: Request) -> bool:
+        """Return whether `prepare` would neither wait nor raise. Asking is much cheaper."""
+        loaded = request.loaded
+        if not loaded.state or loaded.held.dropped or self.committer.failure:
+            return False
+        return self._may_begin(request.message)
+
     async def load(self, request: Request) -> None:
         """Load the entity for a shared method."""
         await self._load(request.loaded, request.target.kind)
 
     def is_readable(self, request: Request) -> bool:
         """Return whether `until_readable` would neither wait nor raise. Asking is much cheaper."""
-        loaded, message = request.loaded, request.message
-        is_blocked = loaded.unsaved is not None or loaded.held.dropped or message.ending
-        return not is_blocked and self.has_lease() and message.remaining > 0
+        loaded = request.loaded
+        is_blocked = loaded.unsaved is not None or loaded.held.dropped
+        return not is_blocked and self._may_begin(request.message)
 
     async def until_readable(self, request: Request) -> None:
         """Wait until a shared method may read the entity's current state, or raise GiveBack."""
@@ -112,13 +121,19 @@ class Admission:
     async def until_leased(self, message: Message, loaded: LoadedEntity) -> None:
         """Wait until the worker has a lease; raise GiveBack on a move or at the deadline."""
         # The message waits here to keep its place: if given back, it could be overtaken.
-        while not (self.has_lease() or message.ending) and message.remaining:  # noqa: ASYNC110 - three causes
+        while not (self._may_begin(message) or message.ending) and message.remaining:  # noqa: ASYNC110 - three causes
             await asyncio.sleep(limits.LEASE_PAUSE_S)
         if message.ending or loaded.held.dropped or not message.remaining:
             raise GiveBack("the call was still waiting for its entity")
 
+    def _may_begin(self, message: Message) -> bool:
+        """Return whether the worker has a lease, and the message has time and no move waits."""
+        now_ms = boottime_ms()
+        is_late = 0 < message.deadline_ms <= now_ms
+        return now_ms < self.leased_until_ms() and not (is_late or message.ending)
+
     async def _load(self, loaded: LoadedEntity, kind: ServedKind) -> None:
-        if (conversion := await self.memory.load(loaded, kind)) is not None:
+        if (conversion := await self.loader.load(loaded, kind)) is not None:
             self.committer.add(conversion)
 
 
@@ -129,7 +144,7 @@ async def acquire_turn(request: Request, *, despite_cancellation: bool = False) 
     """
     loaded = request.loaded
     assert loaded.lock is not None
-    if loaded.users - loaded.subscriptions > limits.CALLS_PER_ENTITY_MAX:
+    if not loaded.has_room():
         raise BusyError(f"{limits.CALLS_PER_ENTITY_MAX} calls wait for this entity already")
     await loaded.lock.acquire(request.message, despite_cancellation=despite_cancellation)
 

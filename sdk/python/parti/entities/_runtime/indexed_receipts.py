@@ -8,8 +8,8 @@ turns behind it, against G4.
 
 import functools
 import struct
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections.abc import Sequence
+from typing import Any, Final
 
 from parti.entities import _limits as limits
 from parti.entities._runtime.common import Common
@@ -24,13 +24,10 @@ from parti.entities._runtime.receipts import (
     arguments_id,
 )
 from parti.entities._runtime.saved_rows import SavedRows
-from parti.entities.stores import Fence, ReceiptPage, Write
+from parti.entities.stores import Fence, Write
 
 _ID_BYTES: Final = 8 + KEY_BYTES
-_KEY: Final = slice(8, _ID_BYTES)  # of an id; this hash covers the entity's key too
 _PLACE: Final = struct.Struct("<HHqB")  # a row's modulus less 1, partition, number and weight
-# A row's weight is its size in these units, so one query reads about as much as one commit writes.
-_WEIGHT_BYTES: Final = limits.COMMIT_BYTES_TARGET // limits.BATCH_ITEMS_MAX
 _WEIGHT_MAX: Final = 255
 _RECORD_BYTES: Final = 40  # with its share of a bucket
 
@@ -63,7 +60,7 @@ class IndexedReceipts:
             return None
         if answer := self._unsaved.get(name):
             return First(answer, self._unsaved.get(arguments_id(name), b""))
-        if name and (found := self._places.get(name[_KEY]) or self._awaited.get(name)):
+        if name and (found := self._places.get(_key(name)) or self._awaited.get(name)):
             return First(read=functools.partial(self._read, name, *found))
         self._absent = name
         return None
@@ -77,7 +74,7 @@ class IndexedReceipts:
             else:
                 self.markers.setdefault(name, until_ms // SLOT_MS)
 
-    def saved(self, write: Write, receipts: Sequence[Receipt]) -> None:
+    def saved(self, write: Write, receipts: list[Receipt]) -> None:
         """Note that a write has saved these receipts."""
         fence, data = write.fence, write.receipts
         place = _place(fence.modulus, fence.partition, self._rows.number_of(fence), data)
@@ -101,10 +98,11 @@ class IndexedReceipts:
         self._unsaved.clear()
         self._count()
 
-    def _restore_page(self, now_ms: int, modulus: int, partition: int, page: ReceiptPage) -> None:
+    def _restore_page(self, now_ms: int, modulus: int, partition: int, page: Sequence[Any]) -> None:
         if is_own := modulus == self._fence.modulus:
             self._places.reserve(len(page))
-        for _, number, data in page:
+        for row in page:  # a store's rows need not be tuples, nor its data `bytes`
+            number, data = int(row[1]), bytes(row[2])
             receipts = ROWS.unpack(data)
             if is_own or (receipts := [one for one in receipts if self._holds(one[0])]):
                 place = _place(modulus, partition, number, data)
@@ -114,12 +112,12 @@ class IndexedReceipts:
                     self._rows.cache(self._take + place, data, until_ms, len(data))
         self._count()
 
-    def _index(self, receipts: Iterable[Receipt], place: bytes, now_ms: int | None = None) -> None:
+    def _index(self, receipts: list[Receipt], place: bytes, now_ms: int | None = None) -> None:
         for name, answer, until_ms in receipts:
             if now_ms is not None and until_ms <= now_ms:
                 continue
             if len(name) == _ID_BYTES:
-                self._places.add(name[_KEY], place, until_ms // SLOT_MS)
+                self._places.add(_key(name), place, until_ms // SLOT_MS)
             elif not answer:  # the hash of a turn's arguments stays in the row
                 self.markers.setdefault(name, until_ms // SLOT_MS)
 
@@ -147,6 +145,11 @@ class IndexedReceipts:
         self._index_bytes = size_bytes
 
 
+def _key(name: bytes) -> bytes:
+    """Return the part of an id that is indexed. This hash covers the entity's key too."""
+    return name[8:_ID_BYTES]
+
+
 def _place(modulus: int, partition: int, number: int, data: bytes) -> bytes:
-    weight = len(data) // _WEIGHT_BYTES
+    weight = len(data) // limits.RECEIPT_WEIGHT_BYTES
     return _PLACE.pack(modulus - 1, partition, number, min(_WEIGHT_MAX, weight))

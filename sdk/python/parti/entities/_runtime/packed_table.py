@@ -15,7 +15,6 @@ _EXPIRY_MAX: Final = (1 << 32) - 1  # a record with this expiry stays
 _RECORD: Final = struct.Struct(f"<{KEY_BYTES}s{VALUE_BYTES}sI")
 _WHOLE: Final = struct.Struct(f"{_RECORD.size}s")
 _EXPIRY: Final = struct.Struct(f"<{KEY_BYTES + VALUE_BYTES}xI")
-_BUCKET_RECORDS: Final = 48  # on average
 # A sweep checks so many records for each one added since the last sweep. Under a steady load, about
 # an eighth of the records have then expired. It covers between a 32nd and a quarter of the table.
 _SWEPT_PER_ADDED: Final = 4
@@ -26,7 +25,8 @@ _SWEEPS_MAX: Final = 32
 class PackedTable:
     """Maps keys of `KEY_BYTES` to values of `VALUE_BYTES`. Times are in the caller's unit."""
 
-    def __init__(self) -> None:
+    def __init__(self, bucket_records: int = 48) -> None:
+        self._bucket_records = bucket_records  # on average
         self._now = 0
         self._clear()
 
@@ -56,12 +56,12 @@ class PackedTable:
             self._latest = expiry = expiry if 0 <= expiry < _EXPIRY_MAX else _EXPIRY_MAX
         self._bucket(key).extend(_RECORD.pack(key, value, expiry))
         self.count += 1
-        if self.count > len(self._buckets) * _BUCKET_RECORDS:
+        if self.count > len(self._buckets) * self._bucket_records:
             self._split()
 
     def reserve(self, count: int) -> None:
         """Grow for so many further records, so that they need not be moved afterwards."""
-        while self.count + count > len(self._buckets) * _BUCKET_RECORDS:
+        while self.count + count > len(self._buckets) * self._bucket_records:
             self._split()
 
     def expire(self, now: int) -> None:
@@ -71,7 +71,7 @@ class PackedTable:
             self._clear()
             return
         size = len(self._buckets)
-        wanted = (self.count - self._swept_count) * _SWEPT_PER_ADDED // _BUCKET_RECORDS
+        wanted = (self.count - self._swept_count) * _SWEPT_PER_ADDED // self._bucket_records
         for _ in range(1 + min(max(wanted, size // _SWEEPS_MAX), size // _SWEEPS_MIN)):
             self._swept = (self._swept + 1) % size
             self._sweep(self._swept)

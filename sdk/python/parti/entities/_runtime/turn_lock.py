@@ -28,9 +28,12 @@ class TurnLock:
         self._held = False
         self._waiters: _Waiters | None = None
 
-    @property
-    def is_free(self) -> bool:
-        return not self._held
+    def try_acquire(self) -> bool:
+        """Take the lock if it is free, and return whether it was."""
+        if self._held:
+            return False
+        self._held = True
+        return True
 
     async def __aenter__(self) -> None:
         await self.acquire(_NO_DEADLINE)
@@ -43,8 +46,7 @@ class TurnLock:
 
         With `despite_cancellation`, the caller checks `Task.cancelling`.
         """
-        if not self._held:
-            self._held = True
+        if self.try_acquire():
             return
         self._waiters = self._waiters or _Waiters()
         refusal = self._waiters.add(message)

@@ -56,8 +56,7 @@ async def lock_entities(
             loaded = memory.enter(own.held, (own.id[0], key))
             locks.callback(memory.leave, loaded)
             assert loaded.lock is not None
-            if loaded.lock.is_free:
-                await loaded.lock.acquire(request.message)  # without waiting
+            if loaded.lock.try_acquire():
                 locks.callback(loaded.lock.release)
                 locked[key] = loaded
     for loaded in locked.values():
