@@ -220,8 +220,8 @@ COMPILED_AGAIN: Final = (
     "tests/parti_server/",
     "tests/parti_common/",
     "tests/parti_sidecar/",
-    "tests/parti/_",
-    "tests/parti/test_",
+    "tests/parti/",
+    "tests/parti_host/",
     "tests/sim/",
 )
 _EXTERNAL: Final = frozenset({"external", "kube"})
