@@ -24,6 +24,7 @@ MODULES = [name for names in _PROJECT["tool"]["parti"]["compiled"].values() for 
 # Tests that inspect compiled code by other means, or cannot be skipped once started.
 PLAIN_ONLY = (
     "tests/parti/test_worker_life.py::test_revoke_while_assigning_never_starts",
+    "tests/parti/entities/receipts/test_histories.py::test_a_generated_history",  # replaces `hash`
     "tests/parti_raft/test_exhaustive.py",  # pickles members
     *(  # these subclass the classes of leases
         "tests/parti_shard/leader/test_coordinator_simulation.py"

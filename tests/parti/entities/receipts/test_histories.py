@@ -8,7 +8,7 @@ import pytest
 
 import parti
 from parti.entities import _limits as limits
-from parti.entities._runtime import packed_table
+from parti.entities._runtime import indexed_receipts, packed_table
 from parti.entities.testing import Sandbox
 from parti.testing import FakeSidecar
 from parti_common.net.backoff import Schedule
@@ -83,7 +83,7 @@ async def disturb(box, store, draw):
 @pytest.mark.parametrize("seed", chosen_seeds(3, new=10))
 async def test_a_generated_history_with_a_tiny_cache_and_colliding_hashes(store, monkeypatch, seed):
     monkeypatch.setattr(packed_table, "hash", lambda key: key[0] % 4, raising=False)
-    monkeypatch.setattr(packed_table, "_BUCKET_RECORDS", 1)
+    monkeypatch.setattr(indexed_receipts, "PackedTable", lambda: packed_table.PackedTable(1))
     monkeypatch.setattr(limits, "RECEIPT_CACHE_BYTES_MAX", 1_000)
     monkeypatch.setattr(limits, "RECEIPT_PAGE_ROWS_MAX", 3)
     monkeypatch.setattr(limits, "RECEIPT_PAGE_BYTES", 400)
