@@ -33,7 +33,7 @@ def warnings() -> list[str]:
     found = []
     if not is_optimised():
         text = "was built without profile-guided optimisation, which costs a fifth more CPU"
-        found.append(f"{sys.executable} {text}: prefer `make bench PYTHON=/usr/bin/python3`")
+        found.append(f"{sys.executable} {text}: name another in `make bench PYTHON=...`")
     if not all(map(is_compiled, MODULES)):
         found.append("the modules are not compiled: use `make bench`")
     if (load := os.getloadavg()[0]) > (os.cpu_count() or 1) / 2:
