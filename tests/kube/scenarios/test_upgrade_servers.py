@@ -40,7 +40,7 @@ def start_gateway(harness):
     server["readinessProbe"] = {"httpGet": {"path": "/ready", "port": 8080}, "timeoutSeconds": 10}
     harness.apply(
         template={"spec": {"containers": [server]}},
-        gateway={"port": 8080, "routes": [{"path": "/carts/{key}"}]},
+        gateway={"port": 8080, "noStaleState": True, "routes": [{"path": "/carts/{key}"}]},
         **PATIENT,
     )
     harness.kubectl.apply(ingress("/carts"))
