@@ -4,6 +4,7 @@ Defaults are defined only in the CRD, so tests read them from there. As in struc
 missing or null field gets its default, and defaulting then recurses into that value.
 """
 
+import os
 from collections.abc import Mapping
 from copy import deepcopy
 from functools import cache
@@ -17,7 +18,8 @@ from parti_operator.spec import ClusterSpec, parse
 NEW_IMAGE = "example/parti-sidecar:2"
 PINNED_IMAGE = "example/parti-sidecar:pinned"
 
-_CRD = Path(__file__).parents[2] / "manifests" / "crd.yaml"
+# A released operator needs the defaults of its own CRD.
+_CRD = Path(os.environ.get("PARTI_TEST_CRD") or Path(__file__).parents[2] / "manifests/crd.yaml")
 SIDECAR_IMAGE = "example/parti-sidecar:1"
 TEMPLATE = {"spec": {"containers": [{"name": "app", "image": "example/orders:1"}]}}
 

@@ -13,7 +13,14 @@ from parti_cli.dev.launching import import_path_environment
 from tests.process.harness import running_cluster
 from tests.process.history import Outcome
 from tests.process.load import Load, settled
-from tests.released.programs import LAST_RELEASE, RELEASED_LEVEL, TODAY, Programs, released
+from tests.released.programs import (
+    LAST_RELEASE,
+    RELEASED_LEVEL,
+    TODAY,
+    Programs,
+    released,
+    released_text,
+)
 
 pytestmark = [pytest.mark.process, pytest.mark.external]
 
@@ -62,7 +69,10 @@ async def test_a_member_joins_a_cluster_of_another_version(tmp_path: Path, sidec
 @old_sidecars_or_new
 def test_sidecars_read_the_settings_of_another_operator(tmp_path: Path, sidecars: str) -> None:
     reader, operator = sides(sidecars)
-    clusters = json.loads(output_of(operator.with_sdk("tests.released.using"), {}))
+    crd = tmp_path / "crd.yaml"
+    crd.write_text(released_text(LAST_RELEASE, "manifests/crd.yaml"))
+    own_crd = {} if operator is TODAY else {"PARTI_TEST_CRD": str(crd)}
+    clusters = json.loads(output_of(operator.with_sdk("tests.released.using"), own_crd))
     assert len(clusters) == 3
     for text, variables in clusters:
         file = tmp_path / "sidecar.yaml"
