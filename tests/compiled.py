@@ -31,9 +31,12 @@ PLAIN_ONLY = (
         f"::test_without_a_guard_two_members_admit[{case}]"
         for case in ("new-leader-does-not-wait", "applied-index-ignored")
     ),
-    (
-        "tests/parti_sidecar/app_api/test_pauses.py"  # passes mocks as compiled classes
-        "::test_partitions_wait_for_the_lease_unless_the_worker_has_exited"
+    *(  # these pass mocks as compiled classes
+        f"tests/parti_sidecar/app_api/test_pauses.py::test_{name}"
+        for name in (
+            "partitions_wait_for_the_lease_unless_the_worker_has_exited",
+            "the_lease_of_a_silent_worker_ends_just_before_it_is_dropped[silent_call]",
+        )
     ),
     (
         "tests/parti_sidecar/rpc/test_http2_conformance.py"  # subclasses `Call`

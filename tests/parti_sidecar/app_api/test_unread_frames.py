@@ -12,6 +12,7 @@ from parti_common.streams.framing import FrameKind
 from parti_proto import app_pb2
 from parti_sidecar.app_api.stream_transports import SocketWire
 from parti_sidecar.app_api.worker_stream import AttachedWorker
+from parti_sidecar.rpc.meter import RpcMeter
 from parti_sidecar.rpc.socket_errors import TO_APPLICATIONS
 from tests.parti_shard import router_fakes
 
@@ -41,7 +42,7 @@ async def suspects_after(steps):
     sidecar.member = None
     stream = FrameStream(user, TO_APPLICATIONS, bytes_max=1_000)
     user.wire = SocketWire(stream, app_pb2.WorkerFrame)
-    worker = AttachedWorker(sidecar, bench.router, Mock(), Mock(), user.wire, app_pb2.Welcome())
+    worker = AttachedWorker(sidecar, bench.router, RpcMeter(), Mock(), user.wire, app_pb2.Welcome())
     user.wire.carry(worker, packed=False)
     user.wire.greeting()
     ours, theirs = socket.socketpair()
