@@ -84,7 +84,8 @@ async def box() -> AsyncIterator[Sandbox]:
 @pytest.mark.slow_cases
 @pytest.mark.parametrize("how", ["call", "stream", "id", "task"])
 async def test_a_shared_method_can_call_no_turn(box: Sandbox, how: str):
-    with pytest.raises(parti.HandlerFailed, match=r"Account\.\w+ is a turn.*send tells"):
+    # The caller itself refuses. The receiver's check has the same words, but another error.
+    with pytest.raises(parti.HandlerFailed, match=r"TypeError.*Account\.\w+ is a turn.*send tells"):
         await box.entity(Account, "a").pay(how)
     assert await box.entity(Account, "b").read() == []
 
