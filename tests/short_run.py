@@ -20,7 +20,7 @@ from tests.support.layout import ROOT
 
 # Changes count from this commit. Advance it when they make the run too long. Any chosen test that
 # has not passed by then is left to `.ci/full`.
-BASE: Final = "e8011686fa2ab62ab4651aeedfdbcd5f58b024ee"
+BASE: Final = "cab965dce9c1085ec73d4bd8ba226b727b903ebf"
 
 
 @dataclass(frozen=True, slots=True)
