@@ -35,7 +35,9 @@ def run(*command, **options):
 @pytest.mark.parametrize("is_rollback", [False, True])
 def test_the_sidecar_accepts_the_other_releases_settings(is_rollback, tmp_path):
     operator, sidecar = (released(), TODAY) if is_rollback else (TODAY, released())
-    resource = json.dumps(particluster(tls={"enabled": False}))
+    # A rollback restores the CRD too, and the API server then adds its defaults.
+    timeouts = {"workerGrace": "5s"} if is_rollback else {}
+    resource = json.dumps(particluster(tls={"enabled": False}, timeouts=timeouts))
     text, *pods = json.loads(run(operator.python, "-I", "-c", RENDER, input=resource))
     (file := tmp_path / "sidecar.yaml").write_text(text)
     for rows in pods:
