@@ -9,7 +9,7 @@ import pytest
 
 from parti_proto import admin_pb2
 from parti_shard.errors import Executed, PartiError, Reason
-from parti_shard.placement.eligibility import Standing, is_last_to_serve
+from parti_shard.placement.eligibility import Standing, is_last_to_serve, receivers
 from parti_shard.state_machine.commands import Intent, SetIntent
 from parti_sidecar.admin_api import intents
 from parti_sidecar.admin_api.service import AdminService
@@ -133,9 +133,9 @@ async def test_a_new_leader_waits_for_the_reports_but_not_for_ever(leader, monke
 
 
 def test_a_member_is_the_last_if_it_may_serve_and_no_other_surely_does():
-    serving = {Standing.RECEIVES, Standing.CORDONED}
+    serving = {each for each in Standing if receivers({0: each})}
     for own, *others in product(Standing, repeat=3):
-        expected = own not in (Standing.KEEPS, Standing.SHEDS) and serving.isdisjoint(others)
+        expected = own in {*serving, Standing.UNHEARD} and serving.isdisjoint(others)
         assert is_last_to_serve(0, dict(enumerate([own, *others]))) is expected
 
 
