@@ -87,7 +87,7 @@ def test_messages_and_growth_are_measured(tmp_path: Path) -> None:
     printed = run([*command, "--cells", "1,256,2", "4,1048576,2", "--out", str(tmp_path)])
     [path] = tmp_path.glob("*.json")
     written: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
-    assert len(written["ratios"]) == 8, "four ways in two cells"
+    assert len(written["ratios"]) == 10, "four ways, and Go against Python, in two cells"
     assert "| Go module over gRPC | " in printed
     assert all(ratio["median"] > 0 for ratio in written["ratios"].values())
     assert 1 < written["growth"][0]["Failover, s"] < 3
