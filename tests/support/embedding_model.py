@@ -21,11 +21,15 @@ print(path)
 @cache
 def _download() -> tuple[str, str]:
     """Put the model into Hugging Face's cache. Return its folder there, or why that failed."""
-    libraries = {"PYTHONPATH": str(program("example-embeddings")), "HF_HUB_DISABLE_TELEMETRY": "1"}
+    settings = {
+        "PYTHONPATH": str(program("example-embeddings")),
+        "HF_HUB_DISABLE_TELEMETRY": "1",
+        "HF_HUB_ETAG_TIMEOUT": str(DOWNLOAD_S),  # the client fails on a value above 24 days
+    }
     try:
         done = subprocess.run(
             [sys.executable, "-c", _DOWNLOAD],
-            env=os.environ | libraries,
+            env=os.environ | settings,
             capture_output=True,
             text=True,
             check=False,
