@@ -20,7 +20,7 @@ from tests.support.layout import ROOT
 
 # Changes count from this commit. Advance it when they make the run too long. Any chosen test that
 # has not passed by then is left to `.ci/full`.
-BASE: Final = "04d8f12b0e05f1d1020be587ea72931d85e29d57"
+BASE: Final = "66bd9f86db9faa6903f3b204bb973b65e92a84bf"
 
 
 @dataclass(frozen=True, slots=True)
