@@ -28,9 +28,10 @@ from parti_operator.observed import ChildKey, Intent, NodeState
 from parti_operator.plan import plan
 from parti_operator.plan.rollout import waits
 from parti_operator.plan.status.refused_action import with_refused_action
+from parti_operator.spec.values import VOTER_REPLACE_AFTER_MS
 from tests.parti_operator.kstatus import verdict
 from tests.parti_operator.plan import node_checks, release_checks
-from tests.parti_operator.plan.model_cluster import RefusedError
+from tests.parti_operator.plan.model_cluster import TICK_MS, RefusedError
 from tests.parti_operator.plan.model_kubernetes import GRACE_TICKS, SLOW_START_MS, Pod
 from tests.parti_operator.plan.model_limits import INVALID_PORT, InvalidError, Limited
 from tests.parti_operator.plan.model_operator import Pass, run, settle
@@ -44,6 +45,7 @@ SEEDS = chosen_seeds(120, new=500)
 DAYS = chosen_seeds(50, new=500)
 # Pods of these images have no worker, fail their probe, and crash after becoming ready.
 BAD_IMAGES = ("bad", "mute", "fragile")
+PASSES = 200  # of the operator, within which the cluster must reach an expected state
 
 
 def deploy(harness, image, *, port=8080, port_name="web", has_gateway=False):
@@ -230,7 +232,9 @@ class Trial:
         if self.random.random() < 0.3:
             self.release(self.random.choice(["app", "slow"]))
             self.operate(6)
-            self._until(lambda _: "roll" not in harness.status, "the good release is blocked")
+            # A waiting pod may take the place of each replaced voter, whose vote must then move.
+            passes = PASSES + room * VOTER_REPLACE_AFTER_MS // TICK_MS
+            self._until(lambda _: "roll" not in harness.status, "a good release is blocked", passes)
             harness.now_ms += SLOW_START_MS  # a waiting pod may have taken the last one's place
             self.operate(4)
             serving = [pod.revision for pod in harness.pods.values() if harness.is_ready(pod)]
@@ -324,8 +328,8 @@ class Trial:
             pod.down, pod.crashed, pod.sick = 0, min(pod.crashed, int(pod.fragile)), False
         self.tick()
 
-    def _until(self, is_reached, complaint) -> None:
-        for number in range(200):
+    def _until(self, is_reached, complaint, passes=PASSES) -> None:
+        for number in range(passes):
             if is_reached(self.operate(1)):
                 return
             is_slow = number >= 120 or any(
