@@ -15,8 +15,10 @@ from click.testing import CliRunner
 import parti
 from parti_operator.actions import DescribeMember, SetIntent, SetPolicy, TransferLeader
 from parti_operator.children import config_map
+from parti_operator.injection.patch import Target, sender_patch
 from parti_operator.observed import ClusterView, Intent
 from tests.parti_operator import samples
+from tests.parti_operator.defaults import cluster_spec
 from tests.parti_operator.pod_environment import environment
 from tests.released.finding import found
 from tests.surface.commands import group
@@ -129,13 +131,18 @@ async def as_operator(admin: str) -> None:
 
 
 def settings() -> list[tuple[str, dict[str, str]]]:
-    """Return the settings file and variables of sidecars, for small and full PartiClusters."""
-    clusters = (samples.minimal(), samples.full(), samples.ephemeral())
-    return [
+    """Return the settings file and variables of members' sidecars, and of a sender's."""
+    plain = cluster_spec(tls={"enabled": False})
+    members = [
         (text, environment(each, "orders-1"))
-        for each in clusters
+        for each in (samples.minimal(), samples.full(), samples.ephemeral(), plain)
         for text in config_map(each)["data"].values()
     ]
+    pod = {"metadata": {"annotations": {}}, "spec": {"containers": [{"name": "web"}]}}
+    patch = sender_patch(pod, Target(cluster=plain, image="image", tls_secret="", ipv6=False))
+    [sender] = next(each["value"] for each in patch if each["path"] == "/spec/initContainers")
+    variables = {row["name"]: row.get("value", "a") for row in sender["env"]}
+    return [*members, ("", variables | {"PARTI_ADVERTISE_ADDRESS": "a.example:5101"})]
 
 
 if __name__ == "__main__":

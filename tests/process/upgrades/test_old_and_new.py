@@ -73,12 +73,15 @@ def test_sidecars_read_the_settings_of_another_operator(tmp_path: Path, sidecars
     crd.write_text(released_text(LAST_RELEASE, "manifests/crd.yaml"))
     own_crd = {} if operator is TODAY else {"PARTI_TEST_CRD": str(crd)}
     clusters = json.loads(output_of(operator.with_sdk("tests.released.using"), own_crd))
-    assert len(clusters) == 3
+    assert len(clusters) == 5
     for text, variables in clusters:
-        file = tmp_path / "sidecar.yaml"
-        file.write_text(text)
-        environment = import_path_environment() | variables | {"PARTI_CONFIG": str(file)}
-        assert "cluster_id:" in output_of([*reader.sidecar, "--print-config"], environment)
+        (file := tmp_path / "sidecar.yaml").write_text(text)
+        if "PARTI_CONFIG" in variables:
+            variables["PARTI_CONFIG"] = str(file)
+        environment = import_path_environment() | variables
+        printed = output_of([*reader.sidecar, "--print-config"], environment)
+        assert "cluster_id:" in printed
+        assert "peer_address: 0.0.0.0:5101" in printed
 
 
 def output_of(command: list[str], environment: dict[str, str]) -> str:
