@@ -20,7 +20,7 @@ from tests.support.layout import ROOT
 
 # Changes count from this commit. Advance it when they make the run too long. Any chosen test that
 # has not passed by then is left to `.ci/full`.
-BASE: Final = "66bd9f86db9faa6903f3b204bb973b65e92a84bf"
+BASE: Final = "91157e5032f8f7805368c7e9695e5961c22cdf17"
 
 
 @dataclass(frozen=True, slots=True)
